@@ -359,7 +359,11 @@ impl Scheduling {
                 if let Some(organizer) = organizer.as_ref().filter(|it| it.id != holder.id) {
                     self.point_to_host(holder, organizer, &uid).await?;
                 }
-                if search.meeting.as_ref().is_none_or(|it| revision(it) < revision(&found)) {
+                if search
+                    .meeting
+                    .as_ref()
+                    .is_none_or(|it| revision(&it.series) < revision(&found.series))
+                {
                     search.meeting = Some(found);
                 }
             }
@@ -391,7 +395,9 @@ impl Scheduling {
             };
             let is_known = (is_marked || is_authored) && !was_received(&found.series);
             if (is_known || self.is_original(account, &found.series).await?)
-                && latest.as_ref().is_none_or(|it| revision(it) < revision(&found))
+                && latest
+                    .as_ref()
+                    .is_none_or(|it| revision(&it.series) < revision(&found.series))
             {
                 latest = Some(found);
             }
@@ -511,6 +517,6 @@ pub(crate) fn was_received(series: &Series) -> bool {
     series.all("ORGANIZER").any(|it| it.parameter(STAMP).is_some())
 }
 
-fn revision(found: &Found) -> Option<u32> {
-    found.series.items.values().map(sequence).max()
+pub(crate) fn revision(series: &Series) -> Option<u32> {
+    series.items.values().map(sequence).max()
 }

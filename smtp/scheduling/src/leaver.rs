@@ -15,6 +15,7 @@ use vobject::Property;
 use crate::checks::{Found, Progress, check_word, was_received};
 use crate::hosted::{self, if_found};
 use crate::job::{Job, Message, Options, Purpose, digest};
+use crate::organized::Organized;
 use crate::party::{self, ACCEPTED, Addresses, REPLY_SEQUENCE};
 use crate::receiving::Place;
 use crate::records::text_of;
@@ -39,7 +40,18 @@ struct Succession<'a> {
 impl Scheduling {
     /// The number of meetings that an account organizes, without those that have ended or are canceled.
     pub fn count_meetings<'a>(&'a self, organizer: &'a Account) -> BoxFuture<'a, Result<usize, Error>> {
-        Box::pin(async move { Ok(self.organized(organizer).await?.len()) })
+        Box::pin(async move {
+            let meetings = match self.organized(organizer).await {
+                // Whoever shares a calendar may be at a site that is away, which must not hide the account's own data.
+                Err(error) if error.is_temporary() => {
+                    let account = organizer.address.to_string();
+                    tracing::warn!(account, %error, "cannot count the meetings that were imported elsewhere");
+                    self.organized_with_proof(organizer).await?
+                }
+                result => result?,
+            };
+            Ok(meetings.len())
+        })
     }
 
     /// Makes the successor the organizer of those meetings, and returns their number. Colleagues and rooms keep their
@@ -61,8 +73,8 @@ impl Scheduling {
                 },
                 0,
             );
-            for (holder, uid) in self.organized(leaver).await? {
-                count += usize::from(until_unchanged(|| self.pass_on(parties, &holder, uid)).await?);
+            for meeting in self.organized(leaver).await? {
+                count += usize::from(until_unchanged(|| self.pass_on(parties, &meeting)).await?);
             }
             Ok(count)
         })
@@ -74,7 +86,7 @@ impl Scheduling {
             let home = self.groupware.unchecked(organizer).await?;
             home.require_level(feature_level::MEETING_CHECKS).await?;
             let meetings = self.organized(organizer).await?;
-            for (holder, uid) in &meetings {
+            for Organized { holder, uid, .. } in &meetings {
                 until_unchanged(|| self.cancel(organizer, holder, *uid)).await?;
                 self.outbox.wake_itip(holder.id);
             }
@@ -238,7 +250,7 @@ impl Scheduling {
     }
 
     /// Visits an account's meetings that have not ended, each with whether the account organizes or hosts it.
-    async fn visit_meetings(
+    pub(crate) async fn visit_meetings(
         &self,
         account: &Account,
         visit: &mut (dyn FnMut(&Series, bool) + Send),
@@ -256,28 +268,6 @@ impl Scheduling {
         Ok(())
     }
 
-    /// The meetings that an account organizes: whose calendar has each, and the hash of its UID.
-    async fn organized(&self, organizer: &Account) -> Result<Vec<(Account, u128)>, Error> {
-        let (mut holders, mut found, now) = (self.noted_hosts(organizer, "").await?, Vec::new(), self.now());
-        holders.push(organizer.clone());
-        for holder in holders {
-            let mut meetings = BTreeMap::new();
-            let mut note = |meeting: &Series, is_original: bool| {
-                let address = meeting.organizer().unwrap_or_default();
-                let has_guests = meeting.addresses("ATTENDEE").iter().any(|it| *it != address);
-                if is_original && has_guests && agreement::is_live(meeting) && meeting.goes_on_after(now) {
-                    meetings.insert(hash(meeting.uid().as_bytes()), address);
-                }
-            };
-            Box::pin(self.visit_meetings(&holder, &mut note)).await?;
-            let people = self.people(meetings.values().cloned().collect()).await?;
-            let own = people.addresses_of(organizer);
-            meetings.retain(|_, address| own.contains(address));
-            found.extend(meetings.into_keys().map(|uid| (holder.clone(), uid)));
-        }
-        Ok(found)
-    }
-
     /// The holder's objects with a UID that the organizer organizes, each with the organizer's addresses in it.
     async fn organized_copies(
         &self,
@@ -289,7 +279,8 @@ impl Scheduling {
         for copy in self.copies(holder, uid).await? {
             let people = self.people(crate::people::parties(&copy.series, &copy.series)).await?;
             let own = people.addresses_of(organizer);
-            if copy.series.organizer().is_some_and(|it| own.contains(&it)) {
+            let is_invitation = holder.id != organizer.id && was_received(&copy.series);
+            if !is_invitation && copy.series.organizer().is_some_and(|it| own.contains(&it)) {
                 found.push((copy, own));
             }
         }
@@ -322,8 +313,10 @@ impl Scheduling {
 
     /// Returns whether the successor has taken the meeting. The leaver's object changes last, so that a repetition
     /// finds the meeting again.
-    async fn pass_on(&self, parties: Succession<'_>, holder: &Account, uid: u128) -> Result<bool, Error> {
+    async fn pass_on(&self, parties: Succession<'_>, organized: &Organized) -> Result<bool, Error> {
         let Succession { leaver, successor, .. } = parties;
+        let holder = &organized.holder;
+        let uid = organized.uid;
         let originals = self.organized_copies(leaver, holder, uid).await?;
         let Some((meeting, former)) = originals.first() else {
             return Ok(false);
@@ -355,7 +348,8 @@ impl Scheduling {
             || (holder.id != leaver.id && present.is_none() && self.may_write(successor, &meeting.place).await?);
         let checks = self.checks_of_attendees(holder, &meeting.series).await?;
         if stays {
-            self.tell_colleagues(holder, successor, &meeting.series, &new).await?;
+            self.tell_colleagues(organized, successor, &meeting.series, &new)
+                .await?;
             Box::pin(self.store_passed(successor, &meeting.series, &new, meeting.place.clone(), None)).await?;
             meeting
                 .place
@@ -371,7 +365,8 @@ impl Scheduling {
                 };
                 Box::pin(self.store_passed(successor, &meeting.series, &new, place, copy)).await?;
             }
-            self.tell_colleagues(holder, successor, &meeting.series, &new).await?;
+            self.tell_colleagues(organized, successor, &meeting.series, &new)
+                .await?;
             home.add_notices(MeetingCheck::TOPIC, &checks, 0).await?;
             for (Found { place, .. }, _) in &originals {
                 let extra = Vec::from_iter((holder.id != leaver.id).then(|| hosted::end_hosting(&text_uid)));
@@ -424,23 +419,25 @@ impl Scheduling {
         Ok(())
     }
 
-    /// Gives the copies of colleagues and rooms the new organizer. A message could not, since only the organizer may
-    /// change a copy.
+    /// Gives the copies of colleagues and rooms, and imported ones, the new organizer. A message could not, since only
+    /// the organizer may change a copy.
     async fn tell_colleagues(
         &self,
-        holder: &Account,
+        Organized { holder, uid, importers }: &Organized,
         successor: &Account,
         meeting: &Series,
         new: &NewOrganizer,
     ) -> Result<(), Error> {
         let colleagues = self.colleagues(holder, meeting.addresses("ATTENDEE")).await?;
-        for (address, colleague) in colleagues {
-            if new.former.contains(&address) || [holder.id, successor.id].contains(&colleague.id) {
+        let importers = importers.iter().map(|it| (it.address.to_string(), it.clone()));
+        for (address, colleague) in Vec::from_iter(colleagues.into_iter().chain(importers)) {
+            if new.former.contains(&address) || colleague.id == successor.id {
                 continue;
             }
             let replace = async {
-                for mut copy in self.copies(&colleague, hash(meeting.uid().as_bytes())).await? {
-                    if copy.series.organizer().is_some_and(|it| new.former.contains(&it)) {
+                for mut copy in self.copies(&colleague, *uid).await? {
+                    let is_meeting = colleague.id == holder.id && !was_received(&copy.series);
+                    if !is_meeting && copy.series.organizer().is_some_and(|it| new.former.contains(&it)) {
                         new.replace_in(&mut copy.series);
                         self.write(copy, ScheduleTag::New, Vec::new()).await?;
                     }

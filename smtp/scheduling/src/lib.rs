@@ -27,6 +27,7 @@ mod leaver;
 mod notices;
 mod occupancy;
 mod old_bookings;
+mod organized;
 mod organizer;
 mod party;
 mod pending;

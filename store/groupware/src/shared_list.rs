@@ -179,8 +179,37 @@ impl Groupware {
         })
     }
 
+    /// The accounts in whose calendars a user may write, or could before being disabled. It may list too many, and
+    /// does not need their groups.
+    pub fn owners_of_writable_calendars<'a>(&'a self, user: &'a Account) -> BoxFuture<'a, Result<Vec<Account>>> {
+        Box::pin(async move {
+            let mut owners = self.standing_owners(user, &Path::all_calendars().to_string()).await?;
+
+            for (owner, pointers) in self.pointers(user, Kind::Calendar).await? {
+                if pointers.values().any(|it| it.rights >= Some(Rights::Write)) {
+                    owners.extend(self.account(owner).await?);
+                }
+            }
+
+            let is_calendar = |shared: &str| Path::parse(shared).is_some_and(|(path, _)| path.kind == Kind::Calendar);
+            owners.extend(self.suspended_owners_of(user, is_calendar).await?);
+
+            owners.sort_by_key(|owner| owner.id);
+            owners.dedup();
+            Ok(owners)
+        })
+    }
+
     /// The accounts that may share `what` with a group in which the user is suspended.
     pub fn suspended_owners<'a>(&'a self, user: &'a Account, what: &'a str) -> BoxFuture<'a, Result<Vec<Account>>> {
+        self.suspended_owners_of(user, move |shared| shared == what)
+    }
+
+    fn suspended_owners_of<'a>(
+        &'a self,
+        user: &'a Account,
+        is_wanted: impl Fn(&str) -> bool + Send + Sync + 'a,
+    ) -> BoxFuture<'a, Result<Vec<Account>>> {
         Box::pin(async move {
             let directory = self.store().directory();
             let groups = directory.suspended_groups(user).await?;
@@ -192,7 +221,7 @@ impl Groupware {
                 let mut ids = BTreeSet::new();
                 for group in &groups {
                     group.visit_records(reader, SHARED_BY, &mut |name, _| {
-                        let owner = name.split_once('/').filter(|(_, shared)| *shared == what);
+                        let owner = name.split_once('/').filter(|(_, shared)| is_wanted(shared));
                         ids.extend(owner.and_then(|(id, _)| AccountId::parse_hex(id)));
                         Ok(true)
                     })?;

@@ -165,3 +165,106 @@ async fn the_leavers_undeleted_meeting_gets_the_room_only_once_the_successors_is
     office.save(office.own(1).await, &text.replace(START, LATER)).await;
     assert_eq!(office.busy_days().await, [11]);
 }
+
+fn meeting_of_leaver(attendees: &str) -> String {
+    event(&format!("{START}|ORGANIZER:#user1|{attendees}"))
+}
+
+async fn organizer_in(calendar: Collection) -> String {
+    let series = Series::parse(stored(calendar).await.as_bytes()).unwrap();
+    series.organizer().unwrap()
+}
+
+impl Office {
+    async fn with_team() -> Self {
+        let office = Self::with_room(None, false).await;
+        office.add_team().await;
+        office
+    }
+
+    async fn import_for_team(&self, importer: usize, text: String) {
+        self.team(importer).await.import(text.into()).await.unwrap();
+        self.sent().await;
+    }
+
+    async fn meetings_of_leaver(&self) -> usize {
+        self.scheduling.count_meetings(self.user(1)).await.unwrap()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_meeting_that_the_leaver_has_imported_into_a_shared_calendar_passes_on() {
+    for (attendee, busy_days) in [("#user3", vec![9]), ("mailto:host@partner.test", vec![])] {
+        let office = Office::with_team().await;
+        let text = meeting_of_leaver(&format!("ATTENDEE:{attendee}"));
+        office.import_for_team(1, text).await;
+        assert_eq!(office.meetings_of_leaver().await, 1);
+
+        assert_eq!(office.hand_over(2).await, 1);
+        office.sent().await;
+
+        assert_eq!(organizer_in(office.team(2).await).await, "user2@example.test");
+        assert_eq!(office.busy_days().await, busy_days);
+        assert_eq!(office.meetings_of_leaver().await, 0);
+        assert_eq!(office.scheduling.count_meetings(office.user(2)).await.unwrap(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_meeting_that_the_leaver_has_imported_into_a_shared_calendar_is_canceled() {
+    let office = Office::with_team().await;
+    office.import_for_team(1, meeting_of_leaver("ATTENDEE:#user3")).await;
+
+    for count in [1, 0] {
+        assert_eq!(office.scheduling.cancel_meetings(office.user(1)).await.unwrap(), count);
+    }
+    office.sent().await;
+
+    assert!(stored(office.team(2).await).await.contains("STATUS:CANCELLED"));
+    assert!(office.busy_days().await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_a_colleague_has_imported_is_no_meeting_of_the_leaver() {
+    let office = Office::with_team().await;
+    office.import_for_team(2, meeting_of_leaver("ATTENDEE:#user3")).await;
+
+    assert_eq!(office.hand_over(4).await, 0);
+    assert_eq!(organizer_in(office.team(2).await).await, "user1@example.test");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_imported_copy_gets_the_new_organizer_and_is_no_second_meeting() {
+    let office = Office::with_team().await;
+    let text = meeting_of_leaver("ATTENDEE:#user3");
+    office.save(office.own(1).await, &text).await;
+    office.import_for_team(1, text).await;
+    assert_eq!(office.meetings_of_leaver().await, 1);
+
+    for count in [1, 0] {
+        assert_eq!(office.hand_over(2).await, count);
+    }
+    office.sent().await;
+
+    assert_eq!(organizer_in(office.own(2).await).await, "user2@example.test");
+    assert_eq!(organizer_in(office.team(2).await).await, "user2@example.test");
+    assert_eq!(office.busy_days().await, [9]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_imported_copy_does_not_revive_a_meeting_that_is_canceled_or_deleted() {
+    for is_deleted in [false, true] {
+        let office = Office::with_team().await;
+        let text = meeting_of_leaver("ATTENDEE:#user2");
+        office.save(office.own(1).await, &text).await;
+        office.import_for_team(1, text).await;
+
+        if is_deleted {
+            office.delete(office.own(1).await).await;
+        } else {
+            assert_eq!(office.scheduling.cancel_meetings(office.user(1)).await.unwrap(), 1);
+        }
+
+        assert_eq!(office.hand_over(4).await, 0);
+    }
+}
