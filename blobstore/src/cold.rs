@@ -295,11 +295,18 @@ impl BlobStore {
     ///
     /// The others may release the object before they can see this stub. So the blob has a file until the object is found
     /// again with the stub on disk, and keeps the file otherwise.
-    pub(crate) async fn adopt(&self, id: BlobId) -> Result<bool, BlobError> {
+    ///
+    /// With `may_wait`, it fails with [`BlobError::Postponed`] while only a metered uplink leads to the object. A stub
+    /// that is not verified must not count as a copy: the object may be lost while a peer still has the file.
+    pub(crate) async fn adopt(&self, id: BlobId, may_wait: bool) -> Result<bool, BlobError> {
         let Ok(tier) = self.cold().tier() else { return Ok(false) };
         let Some(stub) = tier.locate(id).await else {
             return Ok(false);
         };
+        if may_wait && let Some(reason) = tier.reason_to_wait(&stub).await {
+            return Err(BlobError::Postponed(reason));
+        }
+
         let _memory = self.cold().reserve(stub.size).await?;
         let Ok(Some(stored)) = self.download(id, &stub).await else {
             return Ok(false);

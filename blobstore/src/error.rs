@@ -48,6 +48,9 @@ pub enum BlobError {
     /// The cold tier failed, or lacks an object.
     #[error("cold tier: {0}")]
     Tier(String),
+    /// Background work has to wait with reading from the cold tier, for this reason.
+    #[error("cold tier: {0}")]
+    Postponed(&'static str),
 }
 
 impl From<DiskError> for BlobError {

@@ -39,6 +39,8 @@ pub struct Fetcher {
     /// Who left a question unanswered lately is asked last.
     silent: Arc<UnresponsiveVoters>,
     is_urgent: bool,
+    /// Whether a cold blob waits for an unmetered uplink.
+    may_wait: bool,
     /// How long a peer may download a blob from its cold tier.
     download_timeout: Duration,
     /// Held for each blob that comes over several lanes.
@@ -126,6 +128,7 @@ impl Fetcher {
             line: &NEAR,
             silent: Arc::default(),
             is_urgent: false,
+            may_wait: false,
             download_timeout: DOWNLOAD_TIMEOUT,
             striped: Arc::new(Semaphore::new(BLOB_STRIPED_MAX)),
             parts: Arc::default(),
@@ -149,6 +152,12 @@ impl Fetcher {
             is_urgent: true,
             ..self.clone()
         }
+    }
+
+    /// The same for work that can wait: [`Self::fetch`] fails with [`BlobError::Postponed`] rather than download a cold
+    /// blob over a metered uplink.
+    pub(crate) fn in_background(self) -> Self {
+        Self { may_wait: true, ..self }
     }
 
     /// Asks a node which of at most [`core_types::limits::BLOB_PAGE_MAX`] blobs it has. `None` if it does not say.
@@ -226,7 +235,7 @@ impl Fetcher {
                 Err(error) => return Err(error),
             }
             let is_far = nodes.iter().any(|node| self.rpc.is_remote(*node));
-            if !self.is_urgent && Box::pin(self.store.adopt(id)).await? {
+            if !self.is_urgent && Box::pin(self.store.adopt(id, self.may_wait)).await? {
                 return Ok(());
             }
             let class = if is_far && self.is_urgent {

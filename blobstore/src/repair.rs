@@ -116,6 +116,8 @@ pub struct Repair {
     peers_at: Instant,
     /// At a mirror: since when the neighbours have had nothing of what this node lacks.
     starved: Option<Instant>,
+    /// How many cold blobs the last round of fetches has left for an unmetered uplink.
+    cold_waiting: usize,
 }
 
 /// A comparison under way.
@@ -129,7 +131,7 @@ impl Repair {
     #[must_use]
     pub fn new(store: BlobStore, rpc: Arc<dyn Rpc>, group: GroupId) -> Self {
         Self {
-            fetcher: Fetcher::new(store.clone(), Arc::clone(&rpc)),
+            fetcher: Fetcher::new(store.clone(), Arc::clone(&rpc)).in_background(),
             copies: ReplicaTracker::new(rpc.node()),
             store,
             rpc,
@@ -146,6 +148,7 @@ impl Repair {
             pass_at: Instant::now(),
             peers_at: Instant::now(),
             starved: None,
+            cold_waiting: 0,
         }
     }
 
@@ -279,6 +282,8 @@ impl Repair {
                 true => references.being_delivered().await?,
                 false => BTreeSet::new(),
             };
+
+            let was_waiting = std::mem::take(&mut self.cold_waiting) > 0;
             for page in self.copies.lacking(this).chunks(BLOB_PAGE_MAX) {
                 let page = self.still_referenced(references, page).await?;
                 let has = self.store.has_all(page.clone()).await?;
@@ -290,6 +295,12 @@ impl Repair {
                 self.fetch(lacking.filter(|id| !postponed.contains(id)).collect(), goes_far)
                     .await?;
             }
+            if self.cold_waiting == 0 {
+                self.copies.take_up_again();
+            } else if !was_waiting {
+                tracing::warn!(group = %self.group, "the repair of cold messages waits for an unmetered uplink");
+            }
+
             for voter in self.copies.voters().clone() {
                 if voter == this || !self.rpc.is_reachable(voter) {
                     continue;
@@ -353,6 +364,10 @@ impl Repair {
                 Some(walk) => walk,
                 None => Walk::new(self.comparable(self.copies.all())),
             };
+            // It would count them a second time.
+            if self.copies.has_set_aside() {
+                walk.with.remove(&self.rpc.node());
+            }
             if self.compare_page(references, &mut walk).await? {
                 self.copies.counted(walk.count);
                 return Ok(Compared::End);
@@ -475,6 +490,15 @@ impl Repair {
         self.missing.remove(id);
     }
 
+    /// Leaves a cold blob for later. No peer is asked for it, since that would download it too.
+    fn postpone(&mut self, id: BlobId) {
+        self.missing.remove(id);
+        self.cold_waiting += 1;
+        if self.cold_waiting > COLD_LISTED_MAX {
+            self.copies.set_aside(id);
+        }
+    }
+
     /// Whether this node follows voters at another site.
     fn is_mirror(&self) -> bool {
         let voters = self.copies.voters();
@@ -585,6 +609,7 @@ impl Repair {
             match fetched {
                 Ok(()) => self.has_locally(id),
                 Err(BlobError::Unavailable(_)) => left.push(id),
+                Err(BlobError::Postponed(_)) => self.postpone(id),
                 Err(BlobError::WrongHash(_) | BlobError::Full) => {}
                 Err(error) => return Err(error),
             }
@@ -602,6 +627,8 @@ const PEERS_INTERVAL: Duration = Duration::from_secs(600);
 /// In a large store, one background pass in so many includes the other nodes. Reason: it makes each of them check its
 /// files too.
 const PASSES_PER_PEER_PASS: u32 = 10;
+/// So many postponed blobs stay listed, and show when the wait is over. More would crowd out those that can be fetched.
+const COLD_LISTED_MAX: usize = 8;
 /// Blobs that come from another site at a time. Reason: each frame has to come in its time over a line of 256 KiB a second.
 const WAN_FETCHES: usize = 4;
 /// How long a mirror's node waits for the one that fetches for its site: that one's disk may be full. Reason: the largest message takes nearly as

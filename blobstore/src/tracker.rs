@@ -223,6 +223,29 @@ impl ReplicaTracker {
         }
     }
 
+    /// This node cannot fetch a listed blob for now. It stays in the count, and frees its place in the list.
+    pub(crate) fn set_aside(&mut self, blob: BlobId) {
+        if let Some(here) = self.holders.get_mut(&self.this)
+            && here.lacking.remove(&blob)
+        {
+            here.unlisted += 1;
+            self.later.remove(&blob);
+        }
+    }
+
+    /// Whether blobs were set aside, and no comparison is due that would find them again.
+    pub(crate) fn has_set_aside(&self) -> bool {
+        let here = self.holders.get(&self.this);
+        here.is_some_and(|here| here.unlisted > 0 && !here.is_due)
+    }
+
+    /// Has the next comparison find the blobs that were set aside.
+    pub(crate) fn take_up_again(&mut self) {
+        if self.has_set_aside() {
+            self.cut_short(self.this);
+        }
+    }
+
     /// The number of blobs that a node is known by name to lack.
     pub(crate) fn listed(&self, node: NodeId) -> u64 {
         self.holders.get(&node).map_or(0, |holder| holder.lacking.len() as u64)
@@ -253,7 +276,7 @@ impl ReplicaTracker {
     }
 
     pub(crate) fn has_missing_blobs(&self) -> bool {
-        self.holders.values().any(|holder| !holder.lacking.is_empty())
+        self.has_set_aside() || self.holders.values().any(|holder| !holder.lacking.is_empty())
     }
 
     /// Whether this node has, for certain, everything that was referred to when it was doubted last. What came later does not count: a node

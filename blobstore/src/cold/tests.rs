@@ -149,7 +149,7 @@ async fn a_new_replica_keeps_the_file_of_an_object_that_is_released_meanwhile() 
         let replica = open(&disk).await;
         replica.set_tier(Arc::<Memory>::clone(&tier));
         *tier.located.lock() = vec![stub.clone(); if is_released { 1 } else { 2 }];
-        assert!(replica.adopt(id).await.unwrap());
+        assert!(replica.adopt(id, true).await.unwrap());
         if is_released {
             tier.objects.lock().clear();
         } else {
@@ -277,6 +277,6 @@ async fn a_new_replica_keeps_the_header() {
 
     let replica = open(&FaultyDisk::new()).await;
     replica.set_tier(tier);
-    assert!(replica.adopt(id).await.unwrap());
+    assert!(replica.adopt(id, true).await.unwrap());
     assert_eq!(replica.cold_header(id).await, Some(kept_header()));
 }

@@ -1,6 +1,7 @@
 //! Repair over several stores: what it costs, what it counts, and that it ends with every blob everywhere.
 
 mod lost;
+mod metered;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
