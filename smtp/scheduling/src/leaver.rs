@@ -38,24 +38,8 @@ struct Succession<'a> {
 }
 
 impl Scheduling {
-    /// The number of meetings that an account organizes, without those that have ended or are canceled.
-    pub fn count_meetings<'a>(&'a self, organizer: &'a Account) -> BoxFuture<'a, Result<usize, Error>> {
-        Box::pin(async move {
-            let meetings = match self.organized(organizer).await {
-                // Whoever shares a calendar may be at a site that is away, which must not hide the account's own data.
-                Err(error) if error.is_temporary() => {
-                    let account = organizer.address.to_string();
-                    tracing::warn!(account, %error, "cannot count the meetings that were imported elsewhere");
-                    self.organized_with_proof(organizer).await?
-                }
-                result => result?,
-            };
-            Ok(meetings.len())
-        })
-    }
-
-    /// Makes the successor the organizer of those meetings, and returns their number. Colleagues and rooms keep their
-    /// copies and answers, and all other attendees get an update (RFC 5546 3.2.2.4).
+    /// Makes the successor the organizer of the leaver's meetings, and returns their number. Colleagues and rooms keep
+    /// their copies and answers, and all other attendees get an update (RFC 5546 3.2.2.4).
     pub fn hand_over_meetings<'a>(
         &'a self,
         leaver: &'a Account,
@@ -73,7 +57,7 @@ impl Scheduling {
                 },
                 0,
             );
-            for meeting in self.organized(leaver).await? {
+            for meeting in self.organized(leaver, Some(successor)).await? {
                 count += usize::from(until_unchanged(|| self.pass_on(parties, &meeting)).await?);
             }
             Ok(count)
@@ -85,10 +69,10 @@ impl Scheduling {
         Box::pin(async move {
             let home = self.groupware.unchecked(organizer).await?;
             home.require_level(feature_level::MEETING_CHECKS).await?;
-            let meetings = self.organized(organizer).await?;
-            for Organized { holder, uid, .. } in &meetings {
-                until_unchanged(|| self.cancel(organizer, holder, *uid)).await?;
-                self.outbox.wake_itip(holder.id);
+            let meetings = self.organized(organizer, None).await?;
+            for meeting in &meetings {
+                until_unchanged(|| self.cancel(organizer, meeting)).await?;
+                self.outbox.wake_itip(meeting.holder.id);
             }
             Ok(meetings.len())
         })
@@ -268,28 +252,27 @@ impl Scheduling {
         Ok(())
     }
 
-    /// The holder's objects with a UID that the organizer organizes, each with the organizer's addresses in it.
+    /// The holder's objects that are the meeting, each with the organizer's addresses in it.
     async fn organized_copies(
         &self,
         organizer: &Account,
-        holder: &Account,
-        uid: u128,
+        meeting: &Organized,
     ) -> Result<Vec<(Found, Addresses)>, Error> {
         let mut found = Vec::new();
-        for copy in self.copies(holder, uid).await? {
+        for copy in self.copies(&meeting.holder, meeting.uid).await? {
             let people = self.people(crate::people::parties(&copy.series, &copy.series)).await?;
             let own = people.addresses_of(organizer);
-            let is_invitation = holder.id != organizer.id && was_received(&copy.series);
-            if !is_invitation && copy.series.organizer().is_some_and(|it| own.contains(&it)) {
+            if meeting.is(organizer, &copy) && copy.series.organizer().is_some_and(|it| own.contains(&it)) {
                 found.push((copy, own));
             }
         }
         Ok(found)
     }
 
-    async fn cancel(&self, organizer: &Account, holder: &Account, uid: u128) -> Result<(), Error> {
+    async fn cancel(&self, organizer: &Account, meeting: &Organized) -> Result<(), Error> {
+        let holder = &meeting.holder;
         let (mail, now) = (self.store().account(holder), self.now());
-        for (Found { place, series: old }, own) in self.organized_copies(organizer, holder, uid).await? {
+        for (Found { place, series: old }, own) in self.organized_copies(organizer, meeting).await? {
             let checks = self.checks_of_attendees(holder, &old).await?;
             let plan = move || {
                 let mut new = old.clone();
@@ -317,7 +300,7 @@ impl Scheduling {
         let Succession { leaver, successor, .. } = parties;
         let holder = &organized.holder;
         let uid = organized.uid;
-        let originals = self.organized_copies(leaver, holder, uid).await?;
+        let originals = self.organized_copies(leaver, organized).await?;
         let Some((meeting, former)) = originals.first() else {
             return Ok(false);
         };
@@ -348,8 +331,7 @@ impl Scheduling {
             || (holder.id != leaver.id && present.is_none() && self.may_write(successor, &meeting.place).await?);
         let checks = self.checks_of_attendees(holder, &meeting.series).await?;
         if stays {
-            self.tell_colleagues(organized, successor, &meeting.series, &new)
-                .await?;
+            self.tell_colleagues(parties, organized, &meeting.series, &new).await?;
             Box::pin(self.store_passed(successor, &meeting.series, &new, meeting.place.clone(), None)).await?;
             meeting
                 .place
@@ -365,12 +347,18 @@ impl Scheduling {
                 };
                 Box::pin(self.store_passed(successor, &meeting.series, &new, place, copy)).await?;
             }
-            self.tell_colleagues(organized, successor, &meeting.series, &new)
-                .await?;
+            self.tell_colleagues(parties, organized, &meeting.series, &new).await?;
             home.add_notices(MeetingCheck::TOPIC, &checks, 0).await?;
-            for (Found { place, .. }, _) in &originals {
-                let extra = Vec::from_iter((holder.id != leaver.id).then(|| hosted::end_hosting(&text_uid)));
-                place.calendar.delete_with(&place.name, &place.condition, extra).await?;
+            for (mut original, _) in originals {
+                if organized.imported_into.is_some() {
+                    // It stays where it was imported, as a mere copy.
+                    new.replace_in(&mut original.series);
+                    self.write(original, ScheduleTag::New, Vec::new()).await?;
+                } else {
+                    let place = original.place;
+                    let extra = Vec::from_iter((holder.id != leaver.id).then(|| hosted::end_hosting(&text_uid)));
+                    place.calendar.delete_with(&place.name, &place.condition, extra).await?;
+                }
             }
         }
         if holder.id != leaver.id {
@@ -423,20 +411,25 @@ impl Scheduling {
     /// the organizer may change a copy.
     async fn tell_colleagues(
         &self,
-        Organized { holder, uid, importers }: &Organized,
-        successor: &Account,
+        parties: Succession<'_>,
+        organized: &Organized,
         meeting: &Series,
         new: &NewOrganizer,
     ) -> Result<(), Error> {
-        let colleagues = self.colleagues(holder, meeting.addresses("ATTENDEE")).await?;
-        let importers = importers.iter().map(|it| (it.address.to_string(), it.clone()));
+        let colleagues = self
+            .colleagues(&organized.holder, meeting.addresses("ATTENDEE"))
+            .await?;
+        let importers = organized
+            .importers
+            .iter()
+            .map(|it| (it.address.to_string(), it.clone()));
         for (address, colleague) in Vec::from_iter(colleagues.into_iter().chain(importers)) {
-            if new.former.contains(&address) || colleague.id == successor.id {
+            if new.former.contains(&address) || colleague.id == parties.successor.id {
                 continue;
             }
             let replace = async {
-                for mut copy in self.copies(&colleague, *uid).await? {
-                    let is_meeting = colleague.id == holder.id && !was_received(&copy.series);
+                for mut copy in self.copies(&colleague, organized.uid).await? {
+                    let is_meeting = organized.is(parties.leaver, &copy);
                     if !is_meeting && copy.series.organizer().is_some_and(|it| new.former.contains(&it)) {
                         new.replace_in(&mut copy.series);
                         self.write(copy, ScheduleTag::New, Vec::new()).await?;

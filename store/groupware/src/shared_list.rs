@@ -183,7 +183,13 @@ impl Groupware {
     /// does not need their groups.
     pub fn owners_of_writable_calendars<'a>(&'a self, user: &'a Account) -> BoxFuture<'a, Result<Vec<Account>>> {
         Box::pin(async move {
-            let mut owners = self.standing_owners(user, &Path::all_calendars().to_string()).await?;
+            let mail = self.store().account(user);
+            let mut owners = Vec::new();
+            for owner in [mail.whole_accounts().await?, mail.mail_owners().await?].concat() {
+                if self.standing_account_rights(user, &owner).await? >= Some(Rights::Write) {
+                    owners.push(owner);
+                }
+            }
 
             for (owner, pointers) in self.pointers(user, Kind::Calendar).await? {
                 if pointers.values().any(|it| it.rights >= Some(Rights::Write)) {

@@ -268,3 +268,46 @@ async fn an_imported_copy_does_not_revive_a_meeting_that_is_canceled_or_deleted(
         assert_eq!(office.hand_over(4).await, 0);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_import_stays_as_a_copy_if_the_successor_has_an_invitation() {
+    let office = Office::with_team().await;
+    let text = meeting_of_leaver("ATTENDEE:#user2|ATTENDEE:#user3");
+    office.own(2).await.import(text.clone().into()).await.unwrap();
+    office.import_for_team(1, text).await;
+
+    for count in [1, 0] {
+        assert_eq!(office.hand_over(2).await, count);
+    }
+    office.sent().await;
+
+    assert_eq!(organizer_in(office.own(2).await).await, "user2@example.test");
+    assert_eq!(organizer_in(office.team(2).await).await, "user2@example.test");
+    assert_eq!(office.busy_days().await, [9]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_is_sent_for_the_holders_own_import() {
+    let office = Office::with_team().await;
+    let private = meeting_of_leaver("ATTENDEE:#user2");
+    office.own(4).await.import(private.into()).await.unwrap();
+    office.import_for_team(1, meeting_of_leaver("ATTENDEE:#user3")).await;
+
+    assert_eq!(office.scheduling.cancel_meetings(office.user(1)).await.unwrap(), 1);
+    office.sent().await;
+
+    assert!(stored(office.team(2).await).await.contains("STATUS:CANCELLED"));
+    assert!(!stored(office.own(4).await).await.contains("STATUS:CANCELLED"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_import_of_a_meeting_that_has_passed_to_someone_else_is_left_alone() {
+    let office = Office::with_team().await;
+    let text = meeting_of_leaver("ATTENDEE:#user3");
+    office.save(office.own(1).await, &text).await;
+    office.hand_over(2).await;
+    office.import_for_team(1, text).await;
+
+    assert_eq!(office.scheduling.cancel_meetings(office.user(1)).await.unwrap(), 0);
+    assert_eq!(office.busy_days().await, [9]);
+}
