@@ -388,7 +388,8 @@ mod tests {
                 timeout,
             )
         };
-        let stuck = open(Duration::from_millis(200)).await.err();
+        // Long enough for the thread to reach the pipe on a busy machine.
+        let stuck = open(Duration::from_secs(5)).await.err();
         assert!(matches!(stuck, Some(StartError::IndexStuck(_))), "{stuck:?}");
         assert!(data_dir.path().join("index.damaged-1/conf").exists());
         assert!(!directory.exists());

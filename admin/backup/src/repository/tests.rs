@@ -364,11 +364,14 @@ async fn a_cancelled_backup_leaves_no_files() {
     lock.release_on_drop(true);
     let blob = add_leftover(&repository).await;
 
-    drop(lock);
-    drop(unfinished);
-
     let pause = Duration::from_millis(100);
     let deletion = async {
+        drop(lock);
+        while !repository.store.list("locks").await.unwrap().is_empty() {
+            tokio::time::sleep(pause).await;
+        }
+
+        drop(unfinished);
         while repository.message(&blob).await.is_ok() {
             tokio::time::sleep(pause).await;
         }
