@@ -523,6 +523,7 @@ impl Repair {
         let (mut far, near): (Vec<NodeId>, Vec<NodeId>) = members.partition(|node| self.rpc.is_remote(*node));
         far.retain(|node| goes_far && self.rpc.is_reachable(*node));
         let wanted = ids.len();
+        let cold_before = self.cold_waiting;
         if let Some(source) = self.batch_source(&near) {
             let fetched = BTreeSet::from_iter(self.fetcher.fetch_small(&ids, source).await?);
             ids.retain(|id| !fetched.contains(id));
@@ -531,7 +532,8 @@ impl Repair {
         let mut left = self
             .fetch_from(&self.fetcher.clone(), ids, &near, BLOB_FETCHES_MAX)
             .await?;
-        let is_fed = left.is_empty() || left.len() < wanted;
+        let postponed = self.cold_waiting - cold_before;
+        let is_fed = left.is_empty() || left.len() + postponed < wanted;
         self.starved = (!is_fed && !goes_far).then(|| self.starved.unwrap_or_else(Instant::now));
         if !far.is_empty() {
             let fetcher = match far.iter().all(|node| self.rpc.mirror_class(*node) == Class::Bulk) {

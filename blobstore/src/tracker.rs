@@ -27,6 +27,8 @@ pub(crate) struct ReplicaTracker {
     is_here_in_doubt: bool,
     /// Of what this node lacks, those to which something refers only since it was doubted last.
     later: BTreeSet<BlobId>,
+    /// The number of blobs that were set aside, while a comparison looks for them again. The counts stay that high.
+    sought: u64,
     /// Blobs that are referred to.
     total: Count,
     lacking_max: usize,
@@ -71,6 +73,7 @@ impl ReplicaTracker {
             holders: BTreeMap::new(),
             is_here_in_doubt: true,
             later: BTreeSet::new(),
+            sought: 0,
             total: Count::unknown(),
             lacking_max,
         };
@@ -187,6 +190,9 @@ impl ReplicaTracker {
             holder.is_known = true;
             self.is_here_in_doubt &= node != self.this;
         }
+        if node == self.this {
+            self.sought = 0;
+        }
     }
 
     /// So many blobs are referred to: a count that has come to its end.
@@ -241,8 +247,11 @@ impl ReplicaTracker {
 
     /// Has the next comparison find the blobs that were set aside.
     pub(crate) fn take_up_again(&mut self) {
-        if self.has_set_aside() {
-            self.cut_short(self.this);
+        if self.has_set_aside()
+            && let Some(here) = self.holders.get_mut(&self.this)
+        {
+            here.is_due = true;
+            self.sought = self.sought.max(here.unlisted);
         }
     }
 
@@ -306,7 +315,8 @@ impl ReplicaTracker {
     /// Blobs that this node lacks or may lack.
     pub(crate) fn lacking_here(&self) -> u64 {
         let here = self.holders.get(&self.this);
-        here.map_or(0, |here| here.lacking.len() as u64 + here.unlisted)
+        let known = here.map_or(0, |here| here.lacking.len() as u64 + here.unlisted);
+        known.max(self.sought)
     }
 
     /// Blobs that fewer voters than wanted are known to have.
@@ -325,7 +335,12 @@ impl ReplicaTracker {
         let copies = |blob: &BlobId| known.iter().filter(|holder| !holder.lacking.contains(blob)).count();
         let listed = lacking.into_iter().filter(|blob| copies(blob) < wanted).count() as u64;
         let unlisted: u64 = known.iter().map(|holder| holder.unlisted).sum();
-        (listed + unlisted).min(self.total.total().max(listed))
+        let sought = if self.voters.contains(&self.this) {
+            self.sought
+        } else {
+            0
+        };
+        (listed + unlisted).max(sought).min(self.total.total().max(listed))
     }
 }
 

@@ -88,9 +88,14 @@ async fn a_new_node_fetches_the_other_mail_and_leaves_the_cold_for_an_unmetered_
         assert!(repair.copies.listed(NEW) <= COLD_LISTED_MAX as u64);
 
         tier.is_metered.store(false, Ordering::Relaxed);
-        for _ in 0..2 {
-            cluster.round(NEW).await;
+        cluster.repair_missing(NEW).await;
+        let (lacking, _) = cluster.naive().await;
+        while cluster.compare(NEW).await != Compared::End {
+            let report = cluster.report(NEW.0);
+            assert_eq!((report.lacking_here, report.under_replicated), (lacking, lacking));
         }
+
+        cluster.repair_missing(NEW).await;
         assert_eq!(cluster.report(NEW.0), RepairReport::default());
         assert_eq!(cluster.naive().await, (0, 0));
         assert!(cluster.nodes[&NEW].repair.is_complete_locally());
