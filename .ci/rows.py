@@ -20,6 +20,11 @@ GATE_MUTANTS = (
     "unchangedsince-ignored",
 )
 
+# The commits of 0.1, 0.11, 0.12 and 0.13.
+RELEASES = ("8f7f76c", "33f21abf", "7742318f", "3ae16ec0")
+FIRST_RELEASE = RELEASES[0]
+LAST_RELEASE = RELEASES[-1]
+
 SIM_SEEDS = int(os.environ.get("SIM_SEEDS", 60))
 SIM_MINUTES = float(os.environ.get("SIM_MINUTES", 2))
 CAMPAIGN_SEEDS = int(os.environ.get("CAMPAIGN_SEEDS", 3000))
@@ -113,12 +118,14 @@ def measure(program: str, minutes: int, variant: str = "", needs: Sequence[str] 
 def upgrade(
     program: str, minutes: int, commit: str, options: str = "", *, sites: bool = False, needs: Sequence[str] = ()
 ) -> Step:
-    options += f" --param=released=target/released/everpost-{commit}"
+    # The last release is optimised: six unoptimised nodes need both cores to themselves. The benchmarks use it too.
+    build = [commit, "release"] if commit == LAST_RELEASE else [commit]
+    options += f" --param=released=target/released/everpost-{'-'.join(build)}"
     variant = commit
     if sites:
         options += " --param=sites=yes"
         variant = f"sites-{commit}"
-    return e2e(program, minutes, options.strip(), variant=variant, needs=[*needs, f"released {commit}"])
+    return e2e(program, minutes, options.strip(), variant=variant, needs=[*needs, " ".join(["released", *build])])
 
 
 def simulation(name: str, minutes: int, command: str) -> Step:

@@ -10,8 +10,11 @@ from dataclasses import replace
 
 from rows import (
     CAMPAIGN_SEEDS,
+    FIRST_RELEASE,
+    LAST_RELEASE,
     MUTANTS,
     QUIET,
+    RELEASES,
     SCENARIOS,
     alone,
     campaign,
@@ -30,10 +33,6 @@ from rows import (
 )
 from schedule import Load, Step
 
-# The commits of 0.1, 0.11, 0.12 and 0.13.
-RELEASES = ("8f7f76c", "33f21abf", "7742318f", "3ae16ec0")
-FIRST_RELEASE = RELEASES[0]
-LAST_RELEASE = RELEASES[-1]
 # For each release but the newest, the folders whose lists of services hold on its data.
 SERVICE_FIXTURES = {
     "0.11": "node/fixtures/0.11",
