@@ -371,14 +371,15 @@ impl Scheduling {
         Ok(search)
     }
 
-    /// An account's meeting with this UID, if the account organizes or hosts it. Of several, it is the latest revision.
+    /// An account's meeting with this UID, if the account organizes or hosts it. Of several, it is the latest revision,
+    /// and of equal ones the organizer's import.
     pub(crate) async fn original(
         &self,
         account: &Account,
         uid: u128,
         marked: Option<AccountId>,
     ) -> Result<Option<Found>, Error> {
-        let mut latest = None::<Found>;
+        let mut latest = None;
         for found in self.copies(account, uid).await? {
             // The organizer's address may have been given up since the booking.
             let is_marked = marked == Some(account.id);
@@ -394,15 +395,14 @@ impl Scheduling {
                 _ => false,
             };
             let is_known = (is_marked || is_authored) && !was_received(&found.series);
+            let rank = (revision(&found.series), is_authored);
             if (is_known || self.is_original(account, &found.series).await?)
-                && latest
-                    .as_ref()
-                    .is_none_or(|it| revision(&it.series) < revision(&found.series))
+                && latest.as_ref().is_none_or(|(best, _)| *best < rank)
             {
-                latest = Some(found);
+                latest = Some((rank, found));
             }
         }
-        Ok(latest)
+        Ok(latest.map(|(_, found)| found))
     }
 
     /// Whether an account is a team's, and has this meeting for another reason than that it is invited.
