@@ -7,7 +7,7 @@ class Console(Browser):
     screenshot_prefix = "console"
 
     def __init__(self, site, screenshots):
-        super().__init__(site.dir, site.base + 1999, hosts=["localhost"])
+        super().__init__(site.dir, site.base + 1999, hosts=["localhost"], trusted=site.address(1, "admin"))
         self.site, self.screenshots = site, screenshots
         self.resize(1280, 960)
 

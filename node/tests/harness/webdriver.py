@@ -1,13 +1,15 @@
 """Headless Chromium or Firefox, driven through the W3C WebDriver protocol."""
 
 import base64
+import hashlib
 import http.client
 import json
 import os
+import ssl
 
 import timing
 from outside import Program
-from testsite import is_free, need
+from testsite import is_free, need, run_program
 
 from . import firefox
 from .waiting import NotYet, wait_for
@@ -43,8 +45,17 @@ OPTIONS = (
 )
 
 
-def chromium_capabilities(directory, hosts, proxy_port, downloads, more_options, resolved_hosts=()):
-    options = [*OPTIONS, *more_options, f"--user-data-dir={directory}/profile"]
+def key_hash(address):
+    """The hash of the public key in a server's certificate, in the form that Chromium takes."""
+    certificate = ssl.get_server_certificate(address, timeout=timing.limit(30)).encode()
+    key = run_program(need("openssl"), "x509", "-pubkey", "-noout", input=certificate).decode()
+    der = base64.b64decode("".join(line for line in key.splitlines() if not line.startswith("-")))
+    return base64.b64encode(hashlib.sha256(der).digest()).decode()
+
+
+def chromium_capabilities(directory, hosts, proxy_port, downloads, trusted, resolved_hosts=()):
+    options = [*OPTIONS, f"--user-data-dir={directory}/profile"]
+    options += [f"--ignore-certificate-errors-spki-list={key_hash(trusted)}"] if trusted else []
     # Chromium does not start as root with its sandbox.
     options += ["--no-sandbox"] if os.geteuid() == 0 else []
     # It reaches nothing but the test's own server.
@@ -65,13 +76,17 @@ class BrowserError(Exception):
 class Browser(Program):
     """Elements are named by CSS selectors. An action waits until its element can be used."""
 
-    name, chromium_options, firefox_preferences = "chromium", (), ()
+    name, firefox_preferences = "chromium", ()
     screenshots, screenshot_prefix = None, "page"
     # Those of the `hosts` for which Chromium asks the DNS.
     resolved_hosts = ()
 
-    def __init__(self, directory, port, hosts=(), proxy_port=None):
-        """`hosts` are patterns of names that lead to 127.0.0.1, with any certificate. Firefox needs a SOCKS proxy."""
+    def __init__(self, directory, port, hosts=(), proxy_port=None, trusted=None):
+        """`hosts` are patterns of names that lead to 127.0.0.1, with any certificate. Firefox needs a SOCKS proxy.
+
+        Chromium caches nothing from a server whose certificate it has only excused, and so loads and compiles all
+        scripts for each page. It does cache what comes from the address `trusted`, as a user's browser would.
+        """
         self.port, self.session, self.downloads = port, "", directory / "downloads"
         self.downloads.mkdir(exist_ok=True)
         if self.name == "firefox":
@@ -79,9 +94,7 @@ class Browser(Program):
             wanted = firefox.capabilities(hosts, proxy_port, self.downloads, dict(self.firefox_preferences))
         else:
             driver = [need("chromedriver")]
-            wanted = chromium_capabilities(
-                directory, hosts, proxy_port, self.downloads, self.chromium_options, self.resolved_hosts
-            )
+            wanted = chromium_capabilities(directory, hosts, proxy_port, self.downloads, trusted, self.resolved_hosts)
         capabilities = {"alwaysMatch": {**wanted, "timeouts": {"script": timing.limit(30) * 1000}}}
         super().__init__(["env", f"HOME={directory}", *driver, f"--port={port}"], directory / "driver.log")
         try:

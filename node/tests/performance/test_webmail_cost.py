@@ -3,10 +3,7 @@
 docs/development/benchmarks.md has the method.
 """
 
-import base64
 import contextlib
-import hashlib
-import ssl
 import statistics
 import sys
 import time
@@ -135,14 +132,6 @@ def measure_requests(site, node):
     report("JMAP, first page after a delivery", after_delivery)
 
 
-def trusting(address):
-    """Chromium caches nothing from a server whose certificate it has only excused."""
-    certificate = ssl.get_server_certificate(address).encode()
-    key = run_program("openssl", "x509", "-pubkey", "-noout", input=certificate).decode()
-    der = base64.b64decode("".join(line for line in key.splitlines() if not line.startswith("-")))
-    return [f"--ignore-certificate-errors-spki-list={base64.b64encode(hashlib.sha256(der).digest()).decode()}"]
-
-
 def measure_scrolling(browser, url):
     browser.open(url)
     wait_for("the total", lambda: browser.texts(".row[data-id]:not([aria-setsize='-1'])"), 60)
@@ -155,11 +144,11 @@ def measure_scrolling(browser, url):
 def measure_screens(site, stack, dovecot, node):
     port = site.base + WEB_PORT
     start_roundcube(stack, site.outside / "roundcube", port, imap_host=dovecot)
-    Browser.chromium_options = trusting(site.address(node, "https"))
-    browser = stack.enter_context(Browser(site.outside, site.base + DRIVER_PORT, hosts=["localhost"]))
+    server = site.address(node, "https")
+    browser = stack.enter_context(Browser(site.outside, site.base + DRIVER_PORT, hosts=["localhost"], trusted=server))
     browser.devtools("Network.enable")
     browser.devtools("Page.addScriptToEvaluateOnNewDocument", source=STOPWATCH)
-    ours = f"https://localhost:{site.address(node, 'https')[1]}/"
+    ours = f"https://localhost:{server[1]}/"
     # Each logs in at a page that does not list mail.
     pages = {
         "Everpost, conversations": (ours, "account"),

@@ -33,7 +33,9 @@ class Page(Browser):
         self.network = Socks()
         directory = server.site.dir / f"browser-{number}" if number else server.site.dir
         directory.mkdir(exist_ok=True)
-        super().__init__(directory, server.site.base + 1999 - number, ["localhost"], self.network.port)
+        # Another port may belong to a proxy that is still starting.
+        trusted = None if port else server.site.address(1, "https")
+        super().__init__(directory, server.site.base + 1999 - number, ["localhost"], self.network.port, trusted)
         self.server, self.screenshots, self.user = server, screenshots, None
         self.origin = f"https://localhost:{port or server.port('https')}"
 
@@ -84,6 +86,10 @@ class Page(Browser):
         else:
             self.devtools("Network.clearBrowserCookies")
 
+    def clear_cache(self):
+        if self.name == "chromium":
+            self.devtools("Network.clearBrowserCache")
+
     def allow(self, permission):
         if self.name == "firefox":
             self.firefox_script(firefox.ALLOW, self.origin, firefox.PERMISSIONS[permission])
@@ -92,7 +98,8 @@ class Page(Browser):
 
     @contextlib.contextmanager
     def latency(self, milliseconds):
-        """Adds this much to each round trip."""
+        """Adds this much to each round trip, also to those for scripts that an earlier page has loaded."""
+        self.clear_cache()
         self.network.delay = milliseconds / 2000
         try:
             yield
@@ -101,7 +108,11 @@ class Page(Browser):
 
     @contextlib.contextmanager
     def offline(self):
-        """Ends the browser's connections, and refuses new ones. `navigator.onLine` stays true."""
+        """Ends the browser's connections, and refuses new ones. `navigator.onLine` stays true.
+
+        The HTTP cache is emptied, so that it cannot stand in for what the webmail must keep on the device.
+        """
+        self.clear_cache()
         self.network.set_online(False)
         try:
             yield
