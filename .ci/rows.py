@@ -19,6 +19,8 @@ GATE_MUTANTS = (
     "expunge-ignores-flag",
     "unchangedsince-ignored",
 )
+# The planted bugs whose search goes through the gate's seeds again, or through many others.
+LONG_HUNTS = (*GATE_MUTANTS, "damage-as-torn-tail", "applied-apart", "delete-referred-blob")
 
 # The commits of 0.1, 0.11, 0.12 and 0.13.
 RELEASES = ("8f7f76c", "33f21abf", "7742318f", "3ae16ec0")

@@ -12,6 +12,7 @@ from rows import (
     CAMPAIGN_SEEDS,
     FIRST_RELEASE,
     LAST_RELEASE,
+    LONG_HUNTS,
     MUTANTS,
     QUIET,
     RELEASES,
@@ -361,7 +362,7 @@ DEFAULT = {
         *(simulation(f"scenario-{name}", 20, f"$SIM --scenario {name}") for name in SCENARIOS),
         simulation("simulation-checker", 20, f"simulation_tests --test-threads 1 --skip {' --skip '.join(COVERED)}"),
     ],
-    "mutants": [mutant(name) for name in MUTANTS],
+    "mutants": [mutant(name) for name in MUTANTS if name not in LONG_HUNTS],
     "seeds": [simulation(f"seeds-{n}", 20, f"$SIM --fixed <(split -n r/{n}/6 simtests/seeds.txt)") for n in "123456"],
     "sieve": [Step("sieve-differential", 10, SIEVE, "debug", ("sieve",))],
     "deny": [Step("cargo-deny", 20, DENY, needs=("deny",))],
@@ -383,7 +384,6 @@ DEFAULT = {
         # Only 0.1 creates clusters without the spam filter.
         on_sled(upgrade("spam_upgrade", 5, FIRST_RELEASE)),
     ],
-    "docs": [Step("rustdoc", 20, RUSTDOC, needs=("compiler",), load=Load.BACKGROUND)],
     "release": [
         e2e("release_files", 20, needs=["namespace", "containers"]),
         e2e("containers", 30, needs=["namespace", "containers"]),
@@ -420,6 +420,9 @@ SOAK = {
         fresh("large-site", "--nodes=7 --seconds 30"),
         fresh("sites", "--sites --seconds 30", seeds=12, minutes=1),
     ],
+    "hunts": [mutant(name) for name in LONG_HUNTS],
+    # This compiles every crate once more.
+    "docs": [Step("rustdoc", 20, RUSTDOC, needs=("compiler",), load=Load.BACKGROUND)],
     "fuzz": [Step("fuzz-targets", 45, FUZZ, "fuzzer", load=Load.BACKGROUND, isolated=True)],
     "firefox": [in_firefox(step) for step in WEBMAIL if step.name != FIREFOX_SMOKE_TEST],
     # Each runs alone, with exact time limits.

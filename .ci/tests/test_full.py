@@ -15,7 +15,7 @@ CI = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(CI))
 
 from results import Result, latest, load  # noqa: E402
-from rows import GATE_MUTANTS, MUTANTS, ROOT, SCENARIOS  # noqa: E402
+from rows import LONG_HUNTS, MUTANTS, ROOT, SCENARIOS  # noqa: E402
 from runner import UNSHARE  # noqa: E402
 from schedule import Cost, Load, Machine, Step, load_costs, measured_costs, order  # noqa: E402
 from steps import RELEASES, STEPS  # noqa: E402
@@ -112,7 +112,7 @@ class Table(unittest.TestCase):
 
     def test_scenarios_and_mutants_are_found(self):
         self.assertIn("paused_leader", SCENARIOS)
-        self.assertLessEqual({"ack-before-sync", *GATE_MUTANTS}, set(MUTANTS))
+        self.assertLessEqual({"ack-before-sync", *LONG_HUNTS}, set(MUTANTS))
 
 
 def step(name, load=Load.SHARED, **fields):
