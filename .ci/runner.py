@@ -28,8 +28,6 @@ PREREQUISITE_MINUTES = 90
 SHARED_TIMEOUT_FACTOR = 2
 BACKGROUND_EXTRA_MINUTES = 180
 POLL_SECONDS = 0.05
-# Starting a site takes all cores for a moment.
-START_GAP_SECONDS = 1
 
 
 def bash(command: str, tree: Path = SNAPSHOT) -> list[str]:
@@ -194,7 +192,8 @@ class Runner:
         pending = self.prepare(steps)
         start = time.monotonic()
         while self.running or (pending and self.may_start()):
-            is_gap_over = all(time.monotonic() - job.start >= START_GAP_SECONDS for job in self.running)
+            now = time.monotonic()
+            is_gap_over = all(now - job.start >= self.machine.start_gap(job.step) for job in self.running)
             step = self.machine.next_step(pending, [job.step for job in self.running])
             if step and is_gap_over and self.may_start():
                 pending.remove(step)

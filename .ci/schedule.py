@@ -18,6 +18,10 @@ COSTS_HEADER = "step\tseconds\tcpu_seconds"
 # No further step starts while more threads than this wait for each core. Costs are averages, and can be outdated.
 RUNNABLE_PER_CORE_MAX = 2.5
 RECENT_PASSES = 3
+# Starting a site takes all cores for a moment.
+START_GAP_SECONDS_MIN = 1
+START_GAP_SECONDS_MAX = 15
+START_GAPS_PER_STEP = 40
 
 
 class Load(enum.Enum):
@@ -111,6 +115,17 @@ class Machine:
     def observe(self, runnable: int, seconds: float) -> None:
         """Adds a sample to an average over about five seconds."""
         self.runnable += (runnable - self.runnable) * (1 - math.exp(-seconds / 5))
+
+    def start_gap(self, step: Step) -> float:
+        """The seconds after a step's start in which no other starts, so that `runnable` can show its load.
+
+        One long step too many would crowd the cores for minutes, so the gap grows with the step.
+        """
+        if step.load == Load.BACKGROUND:
+            return START_GAP_SECONDS_MIN
+
+        seconds = self.costs.get(step.name, UNKNOWN_COST).seconds / START_GAPS_PER_STEP
+        return min(max(seconds, START_GAP_SECONDS_MIN), START_GAP_SECONDS_MAX)
 
     def next_step(self, pending: Sequence[Step], running: Sequence[Step]) -> Step | None:
         """The step that may start now. Steps of one load keep their order, and none overtakes a quiet one."""

@@ -146,6 +146,12 @@ class Scheduling(unittest.TestCase):
         self.assertEqual(self.started(steps, waiting, gigabytes=4.5), "abcd")
         self.assertEqual(self.started(steps, waiting, runnable=9), "ab")
 
+    def test_the_load_of_a_long_step_can_show_before_the_next_starts(self):
+        costs = {"a": Cost(3, 1), "b": Cost(200, 20), "c": Cost(9000, 20)}
+        machine = Machine(cores=2, gigabytes=99, jobs=99, can_isolate=True, costs=costs)
+        self.assertEqual([machine.start_gap(step(name)) for name in "abc"], [1, 5, 15])
+        self.assertEqual(machine.start_gap(step("c", Load.BACKGROUND)), 1)
+
     def test_background_steps_run_beside_a_full_machine(self):
         steps = [step("a"), step("b"), step("c"), *(step(name, Load.BACKGROUND) for name in "xyz")]
         self.assertEqual(self.started(steps, {it.name: Cost(100, 100) for it in steps}), "abxy")
