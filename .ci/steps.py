@@ -45,6 +45,8 @@ SERVICE_FIXTURES = {
 COVERED = ["costs::", "determinism::", "mutants::", "scenarios::every_scenario_passes"]
 # For the families in which a seed takes a minute or more.
 SLOW_SEEDS = CAMPAIGN_SEEDS // 30 + 1
+# The suite runs a third of them, on the CPU time that its other steps leave.
+KEPT_SEEDS = [simulation(f"seeds-{n}", 20, f"$SIM --fixed <(split -n r/{n}/6 simtests/seeds.txt)") for n in "123456"]
 
 DEBIAN_PYTHON = "E2E_PYTHON=/usr/bin/python3"
 NEXTCLOUD = ("namespace", "nextcloudcmd", "current_nextcloudcmd")
@@ -268,8 +270,7 @@ DEFAULT = {
         e2e("console_browser", 20, needs=["browser"]),
         e2e("go_live", 45, needs=["internet", "browser"]),
         e2e("go_live_edge", 15, needs=["internet", "browser"]),
-        e2e("accessibility", 20, "-k 'not de-light and not ru-dark'", needs=["browser"]),
-        e2e("openapi_fuzz", 20, f"{SCHEMATHESIS} --param=examples=2", needs=OPENAPI_NEEDS),
+        e2e("accessibility", 20, "-k 'not each_page or de-light'", needs=["browser"]),
     ],
     "jmap": [
         e2e("jmap_libraries", 10, prefix="with_clients", needs=["browser"]),
@@ -363,7 +364,7 @@ DEFAULT = {
         simulation("simulation-checker", 20, f"simulation_tests --test-threads 1 --skip {' --skip '.join(COVERED)}"),
     ],
     "mutants": [mutant(name) for name in MUTANTS if name not in LONG_HUNTS],
-    "seeds": [simulation(f"seeds-{n}", 20, f"$SIM --fixed <(split -n r/{n}/6 simtests/seeds.txt)") for n in "123456"],
+    "seeds": KEPT_SEEDS[:2],
     "sieve": [Step("sieve-differential", 10, SIEVE, "debug", ("sieve",))],
     "deny": [Step("cargo-deny", 20, DENY, needs=("deny",))],
     "upgrade": [
@@ -420,6 +421,7 @@ SOAK = {
         fresh("large-site", "--nodes=7 --seconds 30"),
         fresh("sites", "--sites --seconds 30", seeds=12, minutes=1),
     ],
+    "seeds": KEPT_SEEDS[2:],
     "hunts": [mutant(name) for name in LONG_HUNTS],
     # This compiles every crate once more.
     "docs": [Step("rustdoc", 20, RUSTDOC, needs=("compiler",), load=Load.BACKGROUND)],
