@@ -328,6 +328,7 @@ def test_push_reaches_more_tabs_than_there_are_connections(page, user):
 
 def test_a_command_outlasts_an_outage_and_an_ended_session_is_shown(page, user):
     page.click(f"{row(add(user, 'Patient'))} .row-check")
+    page.clear_cache()
     page.server.site.kill(1)
     try:
         page.keys("#")

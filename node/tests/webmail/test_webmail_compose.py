@@ -375,6 +375,7 @@ def test_large_drafts_are_saved_less_often(browser, ann, bob):
 def test_text_and_uploads_outlast_an_outage(browser, ann, bob):
     browser.begin(bob.address, "Outage", "Before")
     browser.saved_draft()
+    browser.clear_cache()
     ann.server.site.kill(1)
     try:
         browser.write(", during")

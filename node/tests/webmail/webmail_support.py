@@ -99,9 +99,9 @@ class Page(Browser):
     @contextlib.contextmanager
     def latency(self, milliseconds):
         """Adds this much to each round trip, also to those for scripts that an earlier page has loaded."""
-        self.clear_cache()
         self.network.delay = milliseconds / 2000
         try:
+            self.clear_cache()
             yield
         finally:
             self.network.delay = 0
@@ -112,9 +112,9 @@ class Page(Browser):
 
         The HTTP cache is emptied, so that it cannot stand in for what the webmail must keep on the device.
         """
-        self.clear_cache()
         self.network.set_online(False)
         try:
+            self.clear_cache()
             yield
         finally:
             self.network.set_online(True)
