@@ -21,7 +21,7 @@ RECENT_PASSES = 3
 # Starting a site takes all cores for a moment.
 START_GAP_SECONDS_MIN = 1
 START_GAP_SECONDS_MAX = 15
-START_GAPS_PER_STEP = 40
+START_GAPS_PER_STEP_AND_CORE = 20
 
 
 class Load(enum.Enum):
@@ -119,12 +119,13 @@ class Machine:
     def start_gap(self, step: Step) -> float:
         """The seconds after a step's start in which no other starts, so that `runnable` can show its load.
 
-        One long step too many would crowd the cores for minutes, so the gap grows with the step.
+        One long step too many would crowd the cores for minutes, so the gap grows with the step. It shrinks with
+        the number of cores, because more steps have to start to fill them.
         """
         if step.load == Load.BACKGROUND:
             return START_GAP_SECONDS_MIN
 
-        seconds = self.costs.get(step.name, UNKNOWN_COST).seconds / START_GAPS_PER_STEP
+        seconds = self.costs.get(step.name, UNKNOWN_COST).seconds / (START_GAPS_PER_STEP_AND_CORE * self.cores)
         return min(max(seconds, START_GAP_SECONDS_MIN), START_GAP_SECONDS_MAX)
 
     def next_step(self, pending: Sequence[Step], running: Sequence[Step]) -> Step | None:
