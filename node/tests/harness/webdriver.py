@@ -17,6 +17,8 @@ from .waiting import NotYet, wait_for
 ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
 BACKSPACE, TAB, ENTER, SHIFT, CONTROL, ESCAPE = "\ue003", "\ue004", "\ue007", "\ue008", "\ue009", "\ue00c"
 END, HOME, RIGHT, DOWN, DELETE = "\ue010", "\ue011", "\ue014", "\ue015", "\ue017"
+# Chromium and Firefox add these to a file's name until its download ends.
+UNFINISHED_SUFFIXES = (".crdownload", ".part")
 UNUSED_FEATURES = (
     "InitialWebUI",
     "MediaRouter",
@@ -126,6 +128,10 @@ class Browser(Program):
             return self.script(source, *arguments)
         finally:
             self.call("POST", "/moz/context", context="content")
+
+    def finished_downloads(self, pattern="[!.]*"):
+        """The downloaded files whose names match. Chromium begins a download in a hidden file."""
+        return [it for it in self.downloads.glob(pattern) if it.suffix not in UNFINISHED_SUFFIXES]
 
     def texts(self, selector):
         source = "return [...document.querySelectorAll(arguments[0])].map(e => e.textContent.trim())"

@@ -23,7 +23,8 @@ def webmail(request, server):
 @pytest.fixture
 def page(webmail):
     for download in webmail.downloads.iterdir():
-        download.unlink()
+        # The browser renames a file when its download ends.
+        download.unlink(missing_ok=True)
     webmail.leave_frame()
     webmail.resize(1280)
     webmail.log_in(webmail.server.user())

@@ -76,10 +76,8 @@ class FilesPage(Writer):
 
     def downloaded(self, content):
         def is_there():
-            return any(it.stat().st_size == len(content) and it.read_bytes() == content for it in finished())
-
-        def finished():
-            return [it for it in self.downloads.glob("[!.]*") if it.suffix not in (".part", ".crdownload")]
+            files = self.finished_downloads()
+            return any(it.stat().st_size == len(content) and it.read_bytes() == content for it in files)
 
         wait_for("the download", is_there)
 

@@ -160,9 +160,7 @@ def test_previewing_and_opening_attachments(page):
         # Firefox's driver would wait for a page, which a download never brings.
         page.script("location.assign(arguments[0])", url)
         # Firefox gives an image the extension of its type.
-        file = wait_for(
-            "the download", lambda n=number: [it for it in page.downloads.glob(f"{n}.*") if it.suffix != ".part"]
-        )[0]
+        file = wait_for("the download", lambda n=number: page.finished_downloads(f"{n}.*"))[0]
         equal(page.downloaded(file.name).decode(), recorder.aim(content))
     # The last file is a script, and the page's policy allows scripts from our origin.
     load = """const src = arguments[0];
