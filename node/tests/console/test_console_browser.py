@@ -18,6 +18,10 @@ from testsite import fetch_all, message, ok
 from console.browser import Console
 
 PASSWORD = "correct horse battery"
+# A busy machine can miss a toast, which shows for two seconds.
+RECORD_TOASTS = """const toast = document.getElementById('toast');
+    window.toasts = [];
+    new MutationObserver(() => toasts.push(toast.textContent)).observe(toast, {childList: true})"""
 PARAMS = Parameters(screenshots=Path)  # a folder for pictures of the pages
 pytestmark = [pytest.mark.site(users=2, outside=True), pytest.mark.story]
 
@@ -39,8 +43,9 @@ def test_the_wizard_ends_with_a_delivered_message(site, browser):
     browser.shows("tr:has(.badge.good)", "_dmarc.office.test")
     browser.shows("tr:has(.badge.bad)", "old-provider.test")
     browser.capture("dns")
+    browser.script(RECORD_TOASTS)
     browser.click(".copy button")
-    browser.shows("#toast", "Copied")
+    browser.wait("the toast", lambda: "Copied" in browser.script("return toasts.join()"), True)
     browser.click("main a.primary")
     browser.type("[name=address]", "anna")
     browser.click("[action='/accounts/add'] summary")

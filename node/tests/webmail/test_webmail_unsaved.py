@@ -31,6 +31,8 @@ def test_an_out_of_office_text_waits_while_one_looks_at_the_calendar(page):
     page.type("[name=text]", AWAY)
     page.click("#apps [data-app=calendar]")
     page.shows(".toast", "“Out of office” is not saved")
+    # A toast stays while the pointer is on it, however long the audit takes.
+    page.hover(".toast")
     page.shows(".calendar-body[aria-busy=false]")
     assert page.script(ASKS)
     page.audit("unsaved-left")

@@ -126,6 +126,12 @@ class Page(Browser):
         source = {"type": "pointer", "id": pointer, "parameters": {"pointerType": pointer}, "actions": actions}
         self.call("POST", "/actions", actions=[source])
 
+    def hover(self, selector):
+        def perform(element):
+            self.act_with("mouse", {"type": "pointerMove", "origin": {ELEMENT: element}, "x": 0, "y": 0})
+
+        self.act(selector, perform)
+
     def drag(self, selector, dx, dy, pointer="mouse"):
         """From the middle of the element."""
 
