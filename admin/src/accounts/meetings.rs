@@ -2,6 +2,7 @@
 
 use admin_error::{AdminError, Kind};
 use directory::Account;
+use groupware::OwnershipTransfer;
 use scheduling::{CalendarFor, Scheduling};
 
 use crate::request::context::Context;
@@ -31,8 +32,8 @@ pub(crate) async fn cancel(context: &Context, organizer: &Account) -> Result<usi
 }
 
 /// For the meetings of others in calendars that have been copied to an heir.
-pub(crate) async fn rehost(context: &Context, leaver: &Account, heir: &Account) -> Result<(), AdminError> {
-    scheduling(context)?.rehost(leaver, heir).await.map_err(failed)
+pub(crate) async fn rehost(context: &Context, transfer: &OwnershipTransfer) -> Result<(), AdminError> {
+    scheduling(context)?.rehost(transfer).await.map_err(failed)
 }
 
 /// Call it before the account is removed. A calendar that cannot be read does not prevent the removal.

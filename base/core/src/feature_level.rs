@@ -280,3 +280,5 @@ pub const DOMAIN_HISTORY: u32 = 9;
 pub const RETAINED_RECORD_CHANGES: u32 = 9;
 /// A node asks another's search index for the files in `winmail.dat` and signed S/MIME. Older nodes cannot decode that.
 pub const WRAPPED_FILES: u32 = 9;
+/// After a merge, a booking is not compared with its meeting for a while. Older nodes would drop the waiting checks.
+pub const HELD_CHECKS: u32 = 9;

@@ -120,6 +120,12 @@ pub(crate) fn set_holder(booking: &mut Series, holder: core_types::AccountId) {
     }
 }
 
+pub(crate) fn remove_holder(booking: &mut Series) {
+    for organizer in booking.items.values_mut().flat_map(|it| it.all_mut("ORGANIZER")) {
+        organizer.remove_parameter(HOLDER);
+    }
+}
+
 fn keys(one: &Series, other: &Series) -> BTreeSet<Key> {
     one.items.keys().chain(other.items.keys()).copied().collect()
 }

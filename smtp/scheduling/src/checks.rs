@@ -37,7 +37,7 @@ pub(crate) struct Found {
 
 /// What became of a booking when it was compared with its meeting.
 pub(crate) enum Followed {
-    /// A change of the meeting is on its way to the room.
+    /// A change of the meeting is on its way to the room, or a merge may still bring one.
     Waiting,
     /// Nothing is left to do, or notices have been written for it.
     Settled,
@@ -131,6 +131,11 @@ impl Scheduling {
             }
             for holder in &search.holders {
                 if search.is_incomplete || self.is_sending(holder, &known.uid(), Some(&own)).await? {
+                    return Ok(Followed::Waiting);
+                }
+            }
+            for account in search.holders.iter().chain([room]) {
+                if self.is_merging(account, uid).await? {
                     return Ok(Followed::Waiting);
                 }
             }

@@ -190,24 +190,19 @@ impl Scheduling {
         Ok(hosts.into_values().collect())
     }
 
-    /// Makes an heir the host of the meetings that others organize in a leaver's calendars, which it has got.
-    pub fn rehost<'a>(&'a self, leaver: &'a Account, heir: &'a Account) -> BoxFuture<'a, Result<(), Error>> {
-        Box::pin(async move {
-            for proof in outbox::list_records(&self.store().account(leaver), ORGANIZER, "").await? {
-                let organizer = self.groupware.find_account(leaver, text_of(&proof)).await?;
-                let Some(organizer) = organizer.filter(|it| it.id != heir.id) else {
-                    continue;
-                };
-                let pointer = put(HOST, &format!("{}/{}", proof.name, heir.id), heir.address.to_string());
-                self.store().account(&organizer).change_records(vec![pointer]).await?;
-                let proof = put(ORGANIZER, &proof.name, organizer.address.to_string());
-                self.store().account(heir).change_records(vec![proof]).await?;
-            }
-            Box::pin(self.pass_bookings(leaver, heir)).await?;
-
-            // The calendars were copied record by record, which asks for no checks.
-            Ok(self.groupware.unchecked(heir).await?.check_all_meetings(false).await?)
-        })
+    /// Makes an heir the host of the meetings that a leaver hosts.
+    pub(crate) async fn pass_hosting(&self, leaver: &Account, heir: &Account) -> Result<(), Error> {
+        for proof in outbox::list_records(&self.store().account(leaver), ORGANIZER, "").await? {
+            let organizer = self.groupware.find_account(leaver, text_of(&proof)).await?;
+            let Some(organizer) = organizer.filter(|it| it.id != heir.id) else {
+                continue;
+            };
+            let pointer = put(HOST, &format!("{}/{}", proof.name, heir.id), heir.address.to_string());
+            self.store().account(&organizer).change_records(vec![pointer]).await?;
+            let proof = put(ORGANIZER, &proof.name, organizer.address.to_string());
+            self.store().account(heir).change_records(vec![proof]).await?;
+        }
+        Ok(())
     }
 
     /// A record that stays behind only makes a reply look in vain.

@@ -20,7 +20,7 @@ use crate::party::{self, ACCEPTED, Addresses, REPLY_SEQUENCE};
 use crate::receiving::Place;
 use crate::records::text_of;
 use crate::series::{Series, is_cancelled, reply_sequence, sequence, set_sequence};
-use crate::{Error, Scheduling, agreement, organizer, personal, until_unchanged};
+use crate::{Error, Scheduling, organizer, personal, until_unchanged};
 
 /// The topic of a notice whose words are `UID:HOLDER:ORGANIZER`: the hash of a UID, the id of the account that is being
 /// removed, and the hash of the organizer's address. That is empty if the copy only needs a check.
@@ -159,35 +159,6 @@ impl Scheduling {
         Ok(Progress::Done)
     }
 
-    /// Has the rooms look in the heir's calendars for the meetings that the leaver neither organizes nor hosts. Only
-    /// the booking may show that such a meeting is more than a copy.
-    pub(crate) async fn pass_bookings(&self, leaver: &Account, heir: &Account) -> Result<(), Error> {
-        let mut unproven = Vec::new();
-        let mut note = |meeting: &Series, is_original: bool| {
-            if !is_original && !was_received(meeting) {
-                unproven.push((hash(meeting.uid().as_bytes()), meeting.addresses("ATTENDEE")));
-            }
-        };
-        self.visit_meetings(leaver, &mut note).await?;
-
-        for (uid, attendees) in unproven {
-            for (_, room) in self.rooms_at(leaver, attendees).await? {
-                until_unchanged(|| self.replace_holder(&room, uid, leaver.id, heir.id)).await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn replace_holder(&self, room: &Account, uid: u128, old: AccountId, new: AccountId) -> Result<(), Error> {
-        for mut booking in self.copies(room, uid).await? {
-            if agreement::holder(&booking.series) == Some(old) {
-                agreement::set_holder(&mut booking.series, new);
-                self.write(booking, ScheduleTag::Keep, Vec::new()).await?;
-            }
-        }
-        Ok(())
-    }
-
     /// The copies that depend on an account, each with the hash of its organizer's address. The account's waiting
     /// cancellations and checks count too, since they are removed with it.
     async fn left_behind(&self, account: &Account) -> Result<Vec<(MeetingCheck, String)>, Error> {
@@ -225,7 +196,9 @@ impl Scheduling {
             found.extend((colleagues.values()).map(|it| (MeetingCheck { uid, attendee: it.id }, digest(&organizer))));
         }
         for record in list_records(&mail, CalendarNotice::KIND, CalendarNotice::PREFIX).await? {
-            if let Some(notice) = CalendarNotice::parse(text_of(&record)).filter(|it| it.topic == MeetingCheck::TOPIC) {
+            if let Some(notice) = CalendarNotice::parse(text_of(&record))
+                && (notice.topic == MeetingCheck::TOPIC || MeetingCheck::is_held(&notice.topic))
+            {
                 let checks = notice.subject.split(' ').filter_map(MeetingCheck::parse);
                 found.extend(checks.map(|check| (check, String::new())));
             }

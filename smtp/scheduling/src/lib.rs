@@ -24,6 +24,7 @@ mod invitation;
 mod itip;
 mod job;
 mod leaver;
+mod merges;
 mod notices;
 mod occupancy;
 mod old_bookings;
@@ -44,6 +45,7 @@ mod series;
 #[cfg(test)]
 mod tests;
 mod thunderbird;
+mod transfer;
 mod upload;
 mod write;
 

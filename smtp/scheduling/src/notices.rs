@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout};
 use worker::Worker;
 
 use crate::checks::Progress;
+use crate::merges::MERGE_MILLIS;
 use crate::records::{removal, text_of};
 use crate::rooms::{BOOK, BOOK_QUIETLY, MERGED, Manner};
 use crate::sending::{LIFETIME_MILLIS, RETRY_AFTER, STANDBY_MILLIS};
@@ -130,14 +131,7 @@ impl Scheduling {
                 Box::pin(self.review_room(account, MERGE_MILLIS)).await?;
                 Box::pin(self.report_double_bookings(account, record)).await?;
             }
-            MeetingCheck::AFTER_MERGE if self.store().groups().alone(account.group).is_some() => {
-                return Ok(Progress::Waiting);
-            }
-            MeetingCheck::AFTER_MERGE => {
-                let words = Vec::from_iter(subject.split(' ').map(str::to_owned));
-                let home = self.groupware.unchecked(account).await?;
-                home.add_notices(MeetingCheck::TOPIC, &words, MERGE_MILLIS).await?;
-            }
+            topic if MeetingCheck::is_held(topic) => return self.advance_held_checks(account, notice).await,
             Revocation::TOPIC if !self.groupware.pass_on_revocation(account, subject).await? => {
                 return Ok(Progress::Waiting);
             }
@@ -215,7 +209,5 @@ const PAUSE_MILLIS_MAX: u64 = 60_000;
 const POLL_MILLIS_MAX: u64 = 2000;
 /// How long a request waits for a change of the booking in its way. Reason: it outlasts a deferred cancellation.
 const BOOKING_WAIT_MILLIS: u64 = 2 * job::DEFERRAL_MILLIS;
-/// The time from one group's merge until the others have usually been merged too.
-const MERGE_MILLIS: u64 = 20_000;
 /// If an account still exists this long after its removal was announced, the removal has failed.
 const REMOVAL_MILLIS: u64 = 10 * 60 * 1000;

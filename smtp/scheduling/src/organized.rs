@@ -181,14 +181,14 @@ impl Scheduling {
         Ok(addresses.into_keys().collect())
     }
 
-    fn is_upcoming(&self, meeting: &Series) -> bool {
+    pub(crate) fn is_upcoming(&self, meeting: &Series) -> bool {
         let organizer = meeting.organizer().unwrap_or_default();
         let has_guests = meeting.addresses("ATTENDEE").iter().any(|it| *it != organizer);
         has_guests && agreement::is_live(meeting) && meeting.goes_on_after(self.now())
     }
 
     /// Whether an import is only what remains of a meeting that has ended, was canceled or has passed to someone else.
-    async fn is_superseded(
+    pub(crate) async fn is_superseded(
         &self,
         organizer: &Account,
         successor: Option<&Account>,

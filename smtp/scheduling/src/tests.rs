@@ -5,6 +5,7 @@ mod clients;
 mod formats;
 mod leavers;
 mod mail;
+mod merges;
 mod moves;
 mod orders;
 mod pending;
@@ -13,6 +14,7 @@ mod proposals;
 mod removed_accounts;
 mod rooms;
 mod teams;
+mod transfers;
 
 use std::sync::Arc;
 

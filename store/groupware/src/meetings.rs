@@ -31,6 +31,14 @@ impl MeetingCheck {
     pub const TOPIC: &'static str = "meetings";
     /// The same for checks that wait for the end of survivor mode.
     pub const AFTER_MERGE: &'static str = "meetings-after-merge";
+    /// The same once their account is merged. They wait for the merges of other groups.
+    pub const MERGING: &'static str = "meetings-merging";
+
+    /// Whether the checks of a notice with this topic wait for a merge.
+    #[must_use]
+    pub fn is_held(topic: &str) -> bool {
+        [Self::AFTER_MERGE, Self::MERGING].contains(&topic)
+    }
 
     /// Reads one word of such a subject.
     #[must_use]

@@ -205,7 +205,7 @@ impl Run {
             TransferStage::Sharing => {
                 transfer.share_collections().await?;
                 files.share_transferred(&transfer).await.map_err(failed)?;
-                meetings::rehost(context, &leaver, &heir).await?;
+                meetings::rehost(context, &transfer).await?;
                 TransferStage::Clearing
             }
             TransferStage::Clearing => {
