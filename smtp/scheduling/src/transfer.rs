@@ -20,7 +20,8 @@ impl Scheduling {
     /// Gives these meetings their new place. Call it after the calendars are shared, and before they are cleared.
     pub fn rehost<'a>(&'a self, transfer: &'a OwnershipTransfer) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
-            let (leaver, heir) = (transfer.from.account(), transfer.to.account());
+            let leaver = transfer.from.account();
+            let heir = transfer.to.account();
             let mut attendees_by_uid = BTreeMap::<String, Addresses>::new();
             let mut note = |meeting: &Series, _: bool| {
                 if !was_received(meeting) {
@@ -47,7 +48,8 @@ impl Scheduling {
 
     /// Returns the account that has the meeting from now on, if any.
     async fn place_transferred(&self, transfer: &OwnershipTransfer, uid: &str) -> Result<Option<AccountId>, Error> {
-        let (leaver, heir) = (transfer.from.account(), transfer.to.account());
+        let leaver = transfer.from.account();
+        let heir = transfer.to.account();
         for copy in self.copies(leaver, hash(uid.as_bytes())).await? {
             if let Some(calendar) = self.transferred_calendar(transfer, heir, &copy).await?
                 && calendar.find_uid(uid).await?.is_some()
@@ -125,10 +127,8 @@ impl Scheduling {
         user: &Account,
         object: &Found,
     ) -> Result<Option<Collection>, Error> {
-        let (heir, name) = (
-            transfer.to.account(),
-            transfer.collection_name(&object.place.calendar.name),
-        );
+        let heir = transfer.to.account();
+        let name = transfer.collection_name(&object.place.calendar.name);
         let open = async {
             let home = match user.id == heir.id {
                 true => self.groupware.unchecked(heir).await?,
