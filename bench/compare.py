@@ -261,15 +261,17 @@ def main() -> int:
             finally:
                 # An interrupted run still reports the workloads that it finished.
                 report(args, servers, rows, time.monotonic() - begin)
-    finally:
-        if not args.keep:
-            shutil.rmtree(directory, ignore_errors=True)
 
-    if any(row.errors for row in rows):
-        return 1
-    if topic := topic_of(args):
-        record(topic, servers, rows, args.binary)
-    return 0
+        if any(row.errors for row in rows):
+            return 1
+        if topic := topic_of(args):
+            record(topic, servers, rows, args.binary)
+        return 0
+    finally:
+        # For a million messages, this can take longer than the run.
+        if not args.keep:
+            note(f"removing {directory}")
+            shutil.rmtree(directory, ignore_errors=True)
 
 
 if __name__ == "__main__":
