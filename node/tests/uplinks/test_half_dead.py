@@ -45,10 +45,12 @@ def require_no_bounce(office):
         assert client.search(None, "BODY", '"Action: failed"')[1] == [b""]
 
 
-def wait_until_named(office, *codes):
+def wait_until_named(office, *codes, nodes=1):
+    """Waits until the status has one of these codes for the first line, from at least so many nodes."""
+
     def is_named():
         checks = office.survivor.json("status")["checks"]
-        return any(check["code"] in codes and "fibre" in check["message"] for check in checks)
+        return sum(check["code"] in codes and "fibre" in check["message"] for check in checks) >= nodes
 
     wait_for_network(f"one of {codes}", is_named, 120, pause=2)
 
@@ -125,11 +127,15 @@ def test_steady_line_takes_over(internet, nodes, code, record_property):
             cable.is_cut = not cable.is_cut
             done.wait(20)
 
+    def wait_for_gateways():
+        # Each judges by its own probes, and chance decides which of them are lost.
+        wait_until_named(office, code, nodes=len(office.gateways))
+
     with in_background(disturb):
         with Stopwatch(record_property) as watch:
-            watch.expect("status names the line", 120, wait_until_named, office, code)
+            watch.expect("status names the line", 120, wait_for_gateways)
 
-        # Each gateway judges for itself. The flapping line is up for a part of this time.
+        # The node without uplinks hears of it from the gateways. The flapping line is up for a part of this time.
         time.sleep(15)
         for _ in range(3):
             for node in office.nodes:
