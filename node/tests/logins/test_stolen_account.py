@@ -10,7 +10,7 @@ from harness.davclient import DavClient
 from harness.jmapclient import User, equal, message
 from harness.waiting import wait_for
 from harness.webadmin import console
-from jmap.devices import Device
+from jmap.devices import GET, Device
 from jmap.jmap_outbox import REMOTE, identity, remote, send
 from jmap.push_service import HOST, push_service_of, resolve_push_host
 from testsite import PASSWORD, ok
@@ -181,6 +181,9 @@ def test_everything_is_listed_and_revoked(server, service):
         to.get(link).expect(200)
         ok(connection.noop())
         found = secure(user, option, node=2)
+        if state == "revoked" and "push-subscriptions" not in found:
+            # It also ends with its app password, which is revoked a moment before the command looks for it.
+            del expected["push-subscriptions"]
         equal({kind: it["state"] for kind, it in found.items()}, dict.fromkeys(expected, state))
         assert all(text in str(found[kind]["items"]) for kind, text in expected.items()), found
         assert link[-24:-4] not in str(found) and "token=" not in str(found), found
@@ -203,6 +206,17 @@ def test_everything_is_listed_and_revoked(server, service):
         "the audit entries",
         lambda: recorded <= {it["action"] for it in entries(user) if it["node"] == 2 and it["source"] == "socket"},
     )
+
+
+def test_a_push_subscription_is_revoked_though_its_password_is_kept(server, service):
+    user = server.user()
+    Device(service, user).verify()
+
+    found = secure(user, "--yes", "--keep", "password", "--keep", "sessions")["push-subscriptions"]
+
+    equal(found["state"], "revoked")
+    assert HOST in str(found["items"]) and "token=" not in str(found), found
+    equal(user.call(GET)["list"], [])
 
 
 def test_the_console_revokes_what_is_not_kept(server):
