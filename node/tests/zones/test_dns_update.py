@@ -68,7 +68,10 @@ def test_start_bind(story):
 def test_zone_file_loads(site, story):
     site.everpost("domain", "record", "add", DOMAIN, "note", "TXT", 'a "quoted"; \\ \u00e4' + "x" * 400)
     site.everpost("domain", "add", "other.test")
-    for domain in (DOMAIN, "other.test"):
+    wait_for("the dynamic address", lambda: "198.18.0.3" in site.everpost("domain", "dns", DOMAIN), BOUND, 0.5)
+
+    # A node's dynamic address would soon be wrong in a file, so there it is only a comment.
+    for domain, comments in (DOMAIN, [f"; mx3.{DOMAIN}. 30 IN A 198.18.0.3"]), ("other.test", []):
         text = site.everpost("domain", "dns", domain)
         (story.here / "printed.zone").write_text(text)
         loaded = run_program(
@@ -78,11 +81,11 @@ def test_zone_file_loads(site, story):
         assert list(listed) == ["records"] and all(
             list(record) == ["name", "type", "value"] for record in listed["records"]
         )
-        # The file also has an SOA and an NS record.
-        assert (
-            sum(b" IN " in line.replace(b"\t", b" ") for line in loaded.splitlines()) == len(listed["records"]) + 2
-        ), loaded
         lines = text.splitlines()
+        assert [line for line in lines if line.startswith(";") and " IN " in line] == comments, text
+        # The file also has an SOA and an NS record.
+        loaded_count = sum(b" IN " in line.replace(b"\t", b" ") for line in loaded.splitlines())
+        assert loaded_count == len(listed["records"]) - len(comments) + 2, loaded
         assert all(lines[at - 1].startswith("; ") for at, line in enumerate(lines) if " IN " in line), text
 
 
