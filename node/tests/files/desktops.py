@@ -6,6 +6,7 @@ import os
 import re
 import sqlite3
 import subprocess
+import time
 from pathlib import Path
 from urllib.parse import unquote
 
@@ -17,6 +18,8 @@ from testsite import PASSWORD, Skipped, need, run_program
 CLIENTS = ["3.7", "current"]
 # A Debian system with the current client, as `.ci/need current_nextcloudcmd` makes it.
 SYSTEM = Path(os.environ.get("NEXTCLOUD_SYSTEM", Path(__file__).parents[3] / "target/nextcloud-system"))
+# Longer than a request takes on a busy machine.
+SILENCE_SECONDS_MAX = 330
 # The client sees an edit by the file's size and its time in seconds.
 TIMES = itertools.count(1_700_000_000)
 
@@ -69,12 +72,21 @@ class Desktop:
         """Returns the URLs of its requests."""
         with self.start(**variables) as process:
             try:
-                code = process.wait(1800)
+                code = self._wait(process)
             finally:
                 process.kill()
         lines = self.log.read_text(errors="replace").splitlines()
         assert may_fail or code == 0, "\n".join([line for line in lines if " warning " in line][-20:] + lines[-10:])
         return [unquote(it[1]) for line in lines if (it := re.search(r'accessmanager.*"(https://\S+)" has X-', line))]
+
+    def _wait(self, process):
+        """The client logs each request, so one that stays silent is stuck."""
+        while time.time() - self.log.stat().st_mtime < SILENCE_SECONDS_MAX:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                return process.wait(1)
+
+        last_lines = self.log.read_text(errors="replace").splitlines()[-60:]
+        raise AssertionError("\n".join(["the client is stuck after:", *last_lines]))
 
     def forget_errors(self):
         """As the app's "Sync now" does. The client otherwise waits an hour before it repeats what was forbidden."""

@@ -141,8 +141,9 @@ def test_a_restore(site, share):
 @pytest.mark.parametrize("client", CLIENTS)
 def test_a_decomposed_name_that_is_edited_before_its_second_sync(site, client):
     desktop, name = Desktop(site, new_user(site), 1, client), unicodedata.normalize("NFD", "Prüfung.txt")
-    desktop.write({name: b"first"})
+    # Before a sync that removes a file and keeps none as it is, 3.7 asks the user and waits for ever.
+    desktop.write({name: b"first", "other.txt": b"unchanged"})
     desktop.sync()
     (desktop.dir / name).write_bytes(b"second edit")
     desktop.sync(may_fail=True)
-    equal(settle(desktop), {"Prüfung.txt": b"second edit"})
+    equal(settle(desktop), {"Prüfung.txt": b"second edit", "other.txt": b"unchanged"})
