@@ -39,6 +39,8 @@ pub(crate) struct Index {
     pub(crate) listings: Listings,
     copies: SortedSet<(EmailId, MailboxGuid, Uid)>,
     table: OnceLock<Arc<Table>>,
+    /// The copies that have come or gone since the account entered the cache. A changed copy counts twice.
+    edit_count: usize,
 }
 
 /// For each mailbox, emails in the order of their arrival, and how many are unread.
@@ -49,18 +51,26 @@ impl Index {
     /// The index of other views.
     pub(crate) fn updated(&self, views: Views) -> Self {
         if self.views.is_empty() {
-            return Self::of(views);
+            let edit_count = self.edit_count + message_count(&views);
+            return Self::of(views, edit_count);
         }
+
         let mut edits = Vec::new();
         diff(&self.views, &views, |mailbox, message, is_new| {
             edits.push(((message.entry.email_id, mailbox, message.entry.uid), is_new));
         });
+        let edit_count = self.edit_count + edits.len();
+        if are_many(edits.len(), &views) {
+            return Self::of(views, edit_count);
+        }
+
         edits.sort_unstable();
         let mut new = Self {
             views,
             listings: self.listings.clone(),
             copies: self.copies.clone(),
             table: OnceLock::new(),
+            edit_count,
         };
         for (copy, is_new) in &edits {
             new.copies.set(*copy, *is_new);
@@ -78,7 +88,7 @@ impl Index {
         Self { listings, ..new }
     }
 
-    fn of(views: Views) -> Self {
+    fn of(views: Views, edit_count: usize) -> Self {
         let table = Arc::new(Table::of(&views));
         let listed = table
             .by_arrival
@@ -90,7 +100,13 @@ impl Index {
             listings: Listings::of(&table, listed),
             copies: SortedSet::lazy(Arc::clone(&table.by_id), move |number| source.place(number)),
             table: table.into(),
+            edit_count,
         }
+    }
+
+    /// Whether updating what was derived from another index of the account is faster than deriving it anew.
+    pub(crate) fn is_near(&self, other: &Self) -> bool {
+        !are_many(self.edit_count.abs_diff(other.edit_count), &self.views)
     }
 
     /// The table of its views. An index that was derived from another has to make it first.
@@ -219,6 +235,11 @@ pub(crate) fn diff(old: &Views, new: &Views, mut visit: impl FnMut(MailboxGuid, 
     }
 }
 
+/// Whether so many edits take longer than a new index of the views.
+fn are_many(edit_count: usize, views: &Views) -> bool {
+    edit_count > (message_count(views) / MESSAGES_PER_EDIT).max(CHEAP_EDITS_MAX)
+}
+
 /// The message with a UID that the mailbox's view has.
 pub(crate) fn message_at(views: &Views, mailbox: MailboxGuid, uid: Uid) -> Option<Message<'_>> {
     let list = &views.get(&mailbox)?.messages;
@@ -242,3 +263,8 @@ pub(crate) fn is_visible(flags: &Flags) -> bool {
 pub(crate) fn message_count(views: &Views) -> usize {
     views.values().map(|view| view.messages.len()).sum()
 }
+
+/// An edit takes about as long as so many messages of a new index.
+const MESSAGES_PER_EDIT: usize = 8;
+/// So many edits take a few milliseconds, and keep the chunks that have been read.
+const CHEAP_EDITS_MAX: usize = 1000;

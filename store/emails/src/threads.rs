@@ -46,7 +46,7 @@ impl Snapshot {
     /// All threads. The first call for an account reads the structures of the emails that no column file has.
     pub async fn threads(&self) -> Result<Arc<Threads>, StoreError> {
         let mut latest = self.latest.threads.lock().await;
-        let Some(old) = latest.clone() else {
+        let Some(old) = latest.clone().filter(|old| self.index.is_near(&old.index)) else {
             let new = Box::pin(self.first_threads()).await?;
             return Ok(Arc::clone(latest.insert(Arc::new(new))));
         };
@@ -141,7 +141,10 @@ impl Snapshot {
     /// Whether [`Self::threads`] has only the latest changes to work through.
     #[must_use]
     pub fn has_threads(&self) -> bool {
-        self.latest.threads.try_lock().is_ok_and(|threads| threads.is_some())
+        let Ok(latest) = self.latest.threads.try_lock() else {
+            return false;
+        };
+        latest.as_ref().is_some_and(|old| self.index.is_near(&old.index))
     }
 
     async fn first_threads(&self) -> Result<Threads, StoreError> {

@@ -47,6 +47,12 @@ impl Version {
         self.list.digest() == row.digest && self.list.len() == row.message_count as usize
     }
 
+    /// Whether so much mail has come or gone that reading a newer file is faster than reading the changes.
+    fn is_far_behind(&self, row: &MailboxRow) -> bool {
+        let count = row.message_count as usize;
+        count.abs_diff(self.list.len()) >= (count / FILE_MESSAGES_PER_CHANGE).max(PAGE)
+    }
+
     fn edit(&mut self, mailbox: MailboxGuid, edits: Edits) {
         if !edits.is_empty() {
             self.list = Arc::new(self.list.edited(mailbox, edits));
@@ -142,9 +148,13 @@ impl AccountMail {
         row: &mut MailboxRow,
         mut known: Option<Version>,
     ) -> Result<Version, StoreError> {
-        if known.is_none() {
-            known = self.stored_view(row).await;
+        if known.as_ref().is_none_or(|known| known.is_far_behind(row))
+            && let Some(stored) = self.stored_view(row).await
+            && known.as_ref().is_none_or(|known| known.modseq < stored.modseq)
+        {
+            known = Some(stored);
         }
+
         if let Some(mut version) = known
             && self.catch_up(row, &mut version).await?
         {
@@ -304,6 +314,8 @@ fn cover(row: &mut MailboxRow, list: &MessageList) {
 
 /// Rows that are read at once. Cost: some 300 octets each, and nothing is applied to the group meanwhile.
 pub(crate) const PAGE: usize = 2000;
+/// Reading a change takes about as long as reading so many messages from the view's file.
+const FILE_MESSAGES_PER_CHANGE: usize = 8;
 /// How often a list is compared with a row that has moved on, and how often it is rebuilt.
 const ROUNDS_MAX: u32 = 4;
 const REBUILDS_MAX: u32 = 2;

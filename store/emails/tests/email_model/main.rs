@@ -233,6 +233,31 @@ async fn a_large_mailbox_gives_its_first_page_before_all_threads_are_known() {
 }
 
 #[tokio::test]
+async fn the_first_page_after_an_import_does_not_wait_for_its_threads() {
+    // The import is seen at once, or in steps of which each is small.
+    for step in [1200, 300] {
+        let mut world = World::new(0).await;
+        let mailbox = world.any_mailbox();
+        world.snapshot().await.threads().await.unwrap();
+        world.append(mailbox).await;
+        assert!(world.snapshot().await.has_threads());
+
+        let sources = Vec::from_iter((1000..2200).map(|number| source(&world, number)));
+        for some in sources.chunks(step) {
+            load(&world, mailbox, some).await;
+            world.snapshot().await;
+        }
+
+        let snapshot = world.snapshot().await;
+        assert!(!snapshot.has_threads());
+        let page = snapshot.newest_of_threads(mailbox, 50).await.unwrap();
+        assert!(snapshot.threads().await.unwrap().newest(mailbox).take(50).eq(page));
+        assert!(snapshot.has_threads());
+        world.run(1).await;
+    }
+}
+
+#[tokio::test]
 async fn a_cold_node_takes_the_threads_of_a_large_mailbox_from_its_column_files() {
     let mut world = World::new(0).await;
     let mailbox = world.any_mailbox();

@@ -3,6 +3,7 @@
 use core_types::{Batch, BlobId, Disk, Flags, MailboxGuid};
 use platform::DiskCall;
 use state::command::FlagChange;
+use state::rows::MessageRow;
 
 use super::writer::{NEW_MESSAGES_MIN, SWEEP_INTERVAL};
 use super::*;
@@ -89,6 +90,16 @@ impl Folder {
         let flags = Flags::system(Flags::FLAGGED);
         let stored = self.mail.store_flags(self.guid, &guids, FlagChange::Add, &flags);
         stored.await.unwrap();
+    }
+
+    /// Makes reading these rows an error.
+    fn damage(&self, rows: &[MessageRow]) {
+        let mut damage = Batch::default();
+        for row in rows {
+            let key = [&[0x14][..], &self.guid.0, &row.uid.0.to_be_bytes()].concat();
+            damage.put(key, vec![0]);
+        }
+        self.test.groups.damage(self.mail.group(), &damage).unwrap();
     }
 
     /// The values in the files of a kind.
@@ -219,19 +230,30 @@ async fn a_first_view_reads_only_the_rows_that_changed_since_its_file() {
     folder.append("9").await;
     let rows = folder.mail.messages(folder.guid, Uid(0), usize::MAX).await.unwrap();
 
-    // Reading any other row is an error from now on.
-    let mut damage = Batch::default();
-    for row in &rows[1..rows.len() - 1] {
-        let key = [&[0x14][..], &folder.guid.0, &row.uid.0.to_be_bytes()].concat();
-        damage.put(key, vec![0]);
-    }
-    folder.test.groups.damage(folder.mail.group(), &damage).unwrap();
+    folder.damage(&rows[1..rows.len() - 1]);
     let mut row = folder.mail.mailbox(folder.guid).await.unwrap().unwrap();
     let first = folder.mail.update_view(&mut row, None).await.unwrap();
     assert!(first.list.iter().map(|message| message.row()).eq(rows));
 
     folder.test.disk.remove(&block::view_path(folder.guid)).unwrap();
     assert!(folder.mail.update_view(&mut row, None).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_view_from_before_an_import_reads_only_the_rows_that_changed_since_the_file() {
+    let mut folder = Folder::new().await;
+    let before = folder.view().await;
+    let guids = Vec::from_iter(before.messages.iter().map(|it| it.entry.guid));
+    folder.mail.copy(folder.guid, folder.guid, guids).await.unwrap();
+    folder.pass().await;
+    let imported = folder.mail.messages(folder.guid, Uid(0), usize::MAX).await.unwrap();
+    folder.append("9").await;
+    let rows = folder.mail.messages(folder.guid, Uid(0), usize::MAX).await.unwrap();
+
+    folder.damage(&imported);
+
+    let after = folder.mail.refresh_view(&before).await.unwrap().unwrap();
+    assert!(after.messages.iter().map(|message| message.row()).eq(rows));
 }
 
 #[tokio::test(start_paused = true)]
