@@ -178,7 +178,8 @@ def overview(rows: Rows) -> str:
 
 def growth(rows: Rows) -> str:
     [workload] = Searches(Bench(Path(), scale=1)).growth()
-    body = [[row.title, row.unit, _figure(rows[row.key], "Everpost")] for row in workload.rows]
+    measured = [row for row in workload.rows if rows[row.key]]
+    body = [[row.title, row.unit, _figure(rows[row.key], "Everpost")] for row in measured]
     return table.layout(["Workload", "Unit", "One node"], body)
 
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 
 from . import jmap
-from .processes import Failure, host_and_port, note
+from .processes import Failure, host_and_port, note, wait_until_idle
 from .servers import DOMAIN, PASSWORD, XAPIAN, Everpost, Server
 from .table import Row
 from .workloads import Bench, Figures, Workload
@@ -86,10 +86,14 @@ class Searches:
                 note("waiting for the index")
                 self.bench.settle(server)
 
-                first, *later = self.pages(server, 10)
-                figures[f"growth/{name}-first"] = first
-                figures[f"growth/{name}"] = statistics.median(later)
-                note(f"{count:,} messages: {first:.1f} ms, then {statistics.median(later):.1f} ms")
+                figures[f"growth/{name}-first"] = self.first_use(server)
+                self.bench.make_cold(server, self.user)
+                figures[f"growth/{name}-cold"] = self.first_use(server)
+
+                # The first use leaves the threads to the background.
+                wait_until_idle(server.pids, 0)
+                figures[f"growth/{name}"] = statistics.median(self.pages(server, 9))
+                note(f"{count:,} messages: {figures[f'growth/{name}']:.1f} ms")
 
             figures["growth/ratio"] = figures["growth/larger"] / figures["growth/smaller"]
             figures["growth/index"] = server.index_share()
@@ -97,7 +101,7 @@ class Searches:
 
         rows = [
             Row(f"growth/{name}{suffix}", f"{count:,} messages: the first page{remark}", "ms")
-            for suffix, remark in (("-first", ", first use"), ("", ""))
+            for suffix, remark in (("-first", " after the import"), ("-cold", " after a restart"), ("", ""))
             for name, count in sizes.items()
         ]
         rows.append(Row("growth/ratio", "The larger mailbox over the smaller", "times", figure_max=3))
@@ -128,6 +132,16 @@ class Searches:
             raise Failure(f"SEARCH TEXT {word} was refused: {lines}")
         verify_hits(word, set(map(int, lines[0].split())), self.hits[server.label][word])
         return milliseconds
+
+    def first_use(self, server: Everpost) -> float:
+        """The milliseconds of a page and of the list of mailboxes before it, which builds the account's index."""
+        with closing(jmap.Client(server, self.user)) as client:
+            begin = time.monotonic()
+            client.mailbox_id("Junk")
+            milliseconds = (time.monotonic() - begin) * 1000
+
+        [page] = self.pages(server, 1)
+        return milliseconds + page
 
     def pages(self, server: Everpost, count: int) -> list[float]:
         """The milliseconds of the first page for each of the next words."""

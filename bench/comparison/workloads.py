@@ -352,7 +352,7 @@ class Bench:
 
         def measure(server: Server, _: int) -> Figures:
             if isinstance(server, Everpost):
-                self.make_cold(server, folder)
+                self.make_cold(server, folder.user)
             return {f"cold/{step}": ms for step, ms in self.steps(server, folder, "select", "sort-date").items()}
 
         title, peer = f"{folder.count:,} messages on a cold node", CYRUS if cyrus else None
@@ -368,12 +368,12 @@ class Bench:
         def jmap_page(server: Everpost) -> list[float]:
             with closing(jmap.Client(server, folder.user)) as client:
                 mailbox = client.mailbox_id(folder.name)
-            self.make_cold(server, folder)
+            self.make_cold(server, folder.user)
             with closing(jmap.Client(server, folder.user)) as client:
                 return [client.first_page(mailbox) for _ in range(10)]
 
         def list_view(server: Everpost) -> list[float]:
-            self.make_cold(server, folder)
+            self.make_cold(server, folder.user)
             return [self.steps(server, folder, "list")["list"] for _ in range(4)]
 
         requests = {"jmap": ("JMAP page", jmap_page, 20), "list": ("list view", list_view, 8)}
@@ -398,13 +398,13 @@ class Bench:
         ]
         return self.reading("cold-pages", rows, measure, [folder])
 
-    def make_cold(self, server: Everpost, folder: Folder) -> None:
-        """Restarts the first node, and lets its owner log in without opening the mailbox."""
+    def make_cold(self, server: Everpost, user: int) -> None:
+        """Restarts the first node, and lets the user log in without opening a mailbox."""
         server.kill_first_node(signal.SIGTERM)
         server.start_first_node()
         wait_for("the restart of node 1", lambda: listens(server.addresses["imap"][0]), 300)
         server.wait_for_leaders()
-        self.load(server, "login", [folder.user], 1, "--connections", 1)
+        self.load(server, "login", [user], 1, "--connections", 1)
         self.settle(server, 0)
 
     def reading(
