@@ -191,9 +191,14 @@ def compare_cpu(deliveries: Deliveries, servers: list[Everpost], rounds: int, me
     times: dict[str, list[float]] = {server.label: [] for server in servers}
     ratios: dict[str, list[float]] = {server.label: [] for server in servers}
     for turn in range(1, rounds + 1):
-        # The order alternates, so that a drift of the machine's speed favours no binary.
-        for server in servers if turn % 2 else reversed(servers):
-            times[server.label].append(sum(deliveries.cpu_milliseconds(server, turn)) / messages)
+        # A shared machine's speed drifts by more than most changes gain. Side by side, all binaries get the same speed.
+        # Without waiting at the end, so that a signal stops the round.
+        pool = ThreadPoolExecutor(len(servers))
+        results = {server.label: pool.submit(deliveries.cpu_milliseconds, server, turn) for server in servers}
+        pool.shutdown(wait=False)
+
+        for label, result in results.items():
+            times[label].append(sum(result.result()) / messages)
         for label in times:
             ratios[label].append(times[label][-1] / times["1"][-1])
         cells = [f"{times[label][-1]:10.3f} ({ratios[label][-1]:.3f})" for label in times]
