@@ -252,6 +252,9 @@ async fn the_first_page_after_an_import_does_not_wait_for_its_threads() {
         assert!(!snapshot.has_threads());
         let page = snapshot.newest_of_threads(mailbox, 50).await.unwrap();
         assert!(snapshot.threads().await.unwrap().newest(mailbox).take(50).eq(page));
+
+        // The page has started a task that derives the threads too. This call waits until that has had its turn.
+        snapshot.threads().await.unwrap();
         assert!(snapshot.has_threads());
         world.run(1).await;
     }
